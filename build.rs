@@ -1,7 +1,9 @@
-//! What `ottla --version` says: the version of the package and, in a release build, the commit that it was made from.
+//! What `ottla --version` says: the version of the package and, in a release build, the commit that
+//! it was made from.
 //!
-//! The commit stands in a file that `cargo package` writes, or in git's own files. These are read without git, so that it is
-//! known in a container, too. A debug build names none: the crate would be compiled again after every commit.
+//! The commit stands in a file that `cargo package` writes, or in git's own files. These are read
+//! without git, so that it is known in a container, too. A debug build names none: the crate would
+//! be compiled again after every commit.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -15,7 +17,8 @@ fn main() {
         Some(hash) => format!("{version} ({hash})"),
         None => version.to_owned(),
     };
-    // Cargo passes the variable on to what `cargo run` starts, where a name that begins with OTTLA_ is a setting of the node.
+    // Cargo passes the variable on to what `cargo run` starts, where a name that begins with OTTLA_
+    // is a setting of the node.
     println!("cargo::rustc-env=VERSION_AND_COMMIT={text}");
 }
 
@@ -47,7 +50,8 @@ fn checked_out() -> Option<String> {
     }
     let shared = read(&git.join("commondir")).map_or_else(|| git.clone(), |path| git.join(path));
     let head = read(&git.join("HEAD"))?;
-    // A commit changes the branch and leaves HEAD as it is. The log of HEAD has a line for each step of this worktree.
+    // A commit changes the branch and leaves HEAD as it is. The log of HEAD has a line for each
+    // step of this worktree.
     for file in ["HEAD", "logs/HEAD"] {
         let path = git.join(file);
         if path.exists() {

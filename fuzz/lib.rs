@@ -1,5 +1,5 @@
-//! The modules of `raft/` that read bytes. They are included by path, because most of them are private and the rest of that crate
-//! would take minutes to build with instrumentation.
+//! The modules of `raft/` that read bytes. They are included by path, because most of them are
+//! private and the rest of that crate would take minutes to build with instrumentation.
 
 #[path = "../raft/src/archive.rs"]
 mod archive;

@@ -1,6 +1,8 @@
-//! The names in certificates, and the rules that make users of them: no bytes panic, and no changed certificate is trusted.
+//! The names in certificates, and the rules that make users of them: no bytes panic, and no changed
+//! certificate is trusted.
 //!
-//! The input is tried as a certificate, as changes to a valid one, as its subject, and as mapping rules.
+//! The input is tried as a certificate, as changes to a valid one, as its subject, and as mapping
+//! rules.
 #![no_main]
 
 use std::sync::LazyLock;

@@ -1,6 +1,7 @@
 //! A connection's bytes, arriving in two parts: frames, headers, bodies.
 //!
-//! The first byte says where the parts meet. A frame is cut at the same place whether its bytes come at once or not.
+//! The first byte says where the parts meet. A frame is cut at the same place whether its bytes
+//! come at once or not.
 #![no_main]
 
 #[path = "../../src/wire/tests/wire/dispatch.rs"]

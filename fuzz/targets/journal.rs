@@ -1,11 +1,13 @@
-//! The partition journal: any bytes are a prefix of records, and what was read is written back as it was.
+//! The partition journal: any bytes are a prefix of records, and what was read is written back as
+//! it was.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
 use ottla_storage::journal::{Entry, Records, decode_header};
 
 fuzz_target!(|input: &[u8]| {
-    // Behind a checksum hides what a fuzzer can not guess, so each record is also read with its checksum made right.
+    // Behind a checksum hides what a fuzzer can not guess, so each record is also read with its
+    // checksum made right.
     if let Ok(body) = decode_header(input) {
         read(body);
     }

@@ -1,6 +1,8 @@
-//! The messages of a SASL login: no bytes panic, and none prove a password that the sender does not have.
+//! The messages of a SASL login: no bytes panic, and none prove a password that the sender does not
+//! have.
 //!
-//! The input is a client's first message and its final one, divided by a line end. Each is also tried behind a valid beginning.
+//! The input is a client's first message and its final one, divided by a line end. Each is also
+//! tried behind a valid beginning.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,5 +1,5 @@
-//! A segment of the quorum's log, or a call between its nodes, with the checksums put right: a fuzzer
-//! does not find those, and a disk or a peer that lies can.
+//! A segment of the quorum's log, or a call between its nodes, with the checksums put right: a
+//! fuzzer does not find those, and a disk or a peer that lies can.
 //!
 //! Frames cover the segment without a gap, and only the last thing found can be damage.
 #![no_main]

@@ -1,4 +1,5 @@
-//! Bodies of every message: they are refused or read, and what was read is written to bytes that read the same.
+//! Bodies of every message: they are refused or read, and what was read is written to bytes that
+//! read the same.
 //!
 //! Three bytes choose the message: which API, request or response, which version.
 #![no_main]

@@ -1,6 +1,7 @@
 //! Tokens and key sets: no bytes panic, and no token is accepted that the issuer has not signed.
 //!
-//! The input is tried as a token, as a header, as a key set, and as the end of claims that the issuer has signed.
+//! The input is tried as a token, as a header, as a key set, and as the end of claims that the
+//! issuer has signed.
 #![no_main]
 
 use std::sync::LazyLock;

@@ -4,10 +4,12 @@
 //! Pure. The history names the keys of the source and of each level ([`Levels`]). Every send has a
 //! unique value, which encodes its [`origin`]: the value of the source record that it is a copy of.
 //!
-//! - Each level holds the origins of the level before, each once. So the last one holds those of the source.
+//! - Each level holds the origins of the level before, each once. So the last one holds those of
+//!   the source.
 //! - Copies from one partition to one partition keep their order.
 //! - No offset is consumed by two committed transactions, not even that of a marker.
-//! - A history without commits, aborts and fencings in both transaction versions, or without a stale member, proves nothing.
+//! - A history without commits, aborts and fencings in both transaction versions, or without a
+//!   stale member, proves nothing.
 
 #[cfg(test)]
 mod tests;

@@ -88,8 +88,8 @@ fn minimum(image: &MetadataImage, topic: TopicId) -> usize {
     set.unwrap_or(1)
 }
 
-/// While another replica leads, a damaged one is neither in the ISR nor in the ELR. The exception is a leader that stops
-/// and has no intact successor.
+/// While another replica leads, a damaged one is neither in the ISR nor in the ELR. The exception
+/// is a leader that stops and has no intact successor.
 fn check_damaged(image: &MetadataImage, new: &PartitionImage) -> Result<(), &'static str> {
     let Some(leader) = new.leader else {
         return Ok(());
@@ -105,7 +105,8 @@ fn check_damaged(image: &MetadataImage, new: &PartitionImage) -> Result<(), &'st
     Ok(())
 }
 
-/// M2. `is_chosen` marks an unclean election, in which an operator may elect the current leader again.
+/// M2. `is_chosen` marks an unclean election, in which an operator may elect the current leader
+/// again.
 fn check_epochs(
     old: &PartitionImage,
     new: &PartitionImage,
@@ -126,8 +127,8 @@ fn check_epochs(
     }
 }
 
-/// Only active brokers join the ISR, and a move takes a replica away only when its new ones are in sync or sidelined. It may leave
-/// another replica behind only with an ISR of the `minimum` size.
+/// Only active brokers join the ISR, and a move takes a replica away only when its new ones are in
+/// sync or sidelined. It may leave another replica behind only with an ISR of the `minimum` size.
 fn check_replicas(
     old: &PartitionImage,
     new: &PartitionImage,

@@ -1,4 +1,5 @@
-//! Encodes requests and decodes responses with the `kafka-protocol` crate, for the clients that do not use ottla's codec.
+//! Encodes requests and decodes responses with the `kafka-protocol` crate, for the clients that do
+//! not use ottla's codec.
 
 use bytes::{BufMut as _, Bytes};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};

@@ -5,8 +5,8 @@
 //! object.
 //!
 //! - `index` is dense from 0 and `time` never goes back: [`History`] refuses anything else.
-//! - A process has one open operation; after `info` (or `:end-process?`) its number never comes back, because a
-//!   process stands for one producer and consumer.
+//! - A process has one open operation; after `info` (or `:end-process?`) its number never comes
+//!   back, because a process stands for one producer and consumer.
 //! - Bad input gives an error with its line number. No file content causes a panic.
 //!
 //! The types are deliberately separate from those of the log, so that the checker shares no code

@@ -1,4 +1,5 @@
-//! Fault harness: disks that lose what was not synced, a launcher of real processes, histories and their checkers.
+//! Fault harness: disks that lose what was not synced, a launcher of real processes, histories and
+//! their checkers.
 //!
 //! The public items of this crate exist for ottla's own tests and for the `ottla-fault` binary.
 

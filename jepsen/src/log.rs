@@ -55,7 +55,8 @@ pub(crate) fn check_with(
     Verdict::new(&facts, anomalies, rules, history.is_cut_off())
 }
 
-/// Reads and judges a file; the verdict prints itself for people, and as JSON with [`Verdict::write_json`].
+/// Reads and judges a file; the verdict prints itself for people, and as JSON with
+/// [`Verdict::write_json`].
 ///
 /// # Errors
 /// A line is not an operation, or contradicts an earlier one, so there is no history to judge.

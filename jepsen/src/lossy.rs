@@ -6,17 +6,19 @@
 //! disk simulates the power cut: it discards the live directory and rebuilds it from the durable
 //! one.
 //!
-//! - File data and length become durable with [`LossyFile::sync`]; after [`LossyDisk::write_back`], some of them earlier.
+//! - File data and length become durable with [`LossyFile::sync`]; after [`LossyDisk::write_back`],
+//!   some of them earlier.
 //! - A name (create, rename, remove) becomes durable with [`LossyDisk::sync_dir`] of its directory,
 //!   never earlier. A synced file whose name was never synced is lost. The path to a new directory
 //!   is durable as soon as it is created, as both ports require.
-//! - `kill -9` keeps the page cache, so plain writes are enough to make the durable directory survive it.
+//! - `kill -9` keeps the page cache, so plain writes are enough to make the durable directory
+//!   survive it.
 //! - [`LossyDisk::reopen`] is for a process that died without a power cut, so that the kernel has
 //!   written its page cache back.
 //!
-//! The durable directory holds `inodes/<id>` (the synced bytes of a file) and `names.log`: one JSON line for every
-//! directory sync, with the directory's id and its entries. A file `FAULTS` beside them makes the disk fail, hang or fill: see
-//! `faults`.
+//! The durable directory holds `inodes/<id>` (the synced bytes of a file) and `names.log`: one JSON
+//! line for every directory sync, with the directory's id and its entries. A file `FAULTS` beside
+//! them makes the disk fail, hang or fill: see `faults`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -41,7 +43,8 @@ use ranges::Ranges;
 use tree::{InodeId, Tree};
 use write_back::WriteBack;
 
-/// In the durable directory: the synced bytes, the names, and a live directory that is being made durable.
+/// In the durable directory: the synced bytes, the names, and a live directory that is being made
+/// durable.
 const INODES: &str = "inodes";
 const NAMES: &str = "names.log";
 const KEPT: &str = "kept";

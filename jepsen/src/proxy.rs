@@ -298,7 +298,8 @@ impl Owners {
     }
 }
 
-/// The inode of the socket of a line of `/proc/net/tcp`, if it is bound to `local` and connected to `remote`.
+/// The inode of the socket of a line of `/proc/net/tcp`, if it is bound to `local` and connected to
+/// `remote`.
 fn inode_of(line: &str, local: SocketAddrV4, remote: SocketAddrV4) -> Option<&str> {
     let mut words = line.split_whitespace().skip(1);
     if words.next()? != listed(local) || words.next()? != listed(remote) {

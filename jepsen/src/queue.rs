@@ -55,7 +55,8 @@ impl Delivery<'_> {
                 break;
             }
             until = began(attempt).min((locked + LOCK).saturating_sub(ROUNDING));
-            // A leader also confirms a late renewal if another member has finished the record meanwhile.
+            // A leader also confirms a late renewal if another member has finished the record
+            // meanwhile.
             let is_in_time = attempt
                 .completed
                 .is_some_and(|end| Duration::from_nanos(end.time) + ROUNDING < locked + LOCK);

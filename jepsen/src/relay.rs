@@ -1,7 +1,8 @@
 //! A proxy in front of a node's quorum listener. It recognises the brokers' calls, and can lose or
 //! repeat single ones.
 //!
-//! - It runs in the node's process, so it is paused and killed with it, and the port refuses connections when the node is down.
+//! - It runs in the node's process, so it is paused and killed with it, and the port refuses
+//!   connections when the node is down.
 //! - It does only what a network can do: a connection breaks before or after a call arrives, or a
 //!   call arrives after its sender has timed out. Heartbeats and the quorum's own traffic pass
 //!   untouched.
@@ -38,7 +39,8 @@ pub(crate) enum Order {
     /// Everything arrives.
     #[default]
     Pass,
-    /// Requests to change an ISR do not arrive. Their leaders send them again unchanged, so they arrive late.
+    /// Requests to change an ISR do not arrive. Their leaders send them again unchanged, so they
+    /// arrive late.
     HoldIsrChanges,
     /// Calls arrive, and their answers do not.
     LoseAnswers,

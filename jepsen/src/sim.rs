@@ -92,7 +92,8 @@ mod tests {
         }
     }
 
-    /// One entry completes a move without a sidelined broker, and then registers that broker's next process.
+    /// One entry completes a move without a sidelined broker, and then registers that broker's next
+    /// process.
     #[test]
     fn a_move_is_judged_by_the_brokers_that_were_sidelined_when_it_was_decided() {
         assert_eq!(
@@ -101,8 +102,9 @@ mod tests {
         );
     }
 
-    /// The seeds are chosen, because only about one history in 200 sets a leader's log aside, as the last two do. If a change of the
-    /// simulator loses an event, `ottla-fault sim --seed N --seeds 1` prints the events of other seeds.
+    /// The seeds are chosen, because only about one history in 200 sets a leader's log aside, as
+    /// the last two do. If a change of the simulator loses an event,
+    /// `ottla-fault sim --seed N --seeds 1` prints the events of other seeds.
     #[test]
     fn x1_x2_t1_t4_mirrored_and_tiered_histories_hold() {
         let mirrored = [27, 58, 218, 244];

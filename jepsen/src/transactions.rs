@@ -6,8 +6,10 @@
 //! - C3: no value of a transaction is read before it asks to commit, or if it fails. In the end,
 //!   either all its values are read or none.
 //! - C4: a producer that was fenced does not commit.
-//! - R7: the last stable offset stays before open transactions, never goes back, and reaches the log's end (`stable`).
-//! - A history without commits, aborts, fencings and timeouts in both transaction versions proves nothing.
+//! - R7: the last stable offset stays before open transactions, never goes back, and reaches the
+//!   log's end (`stable`).
+//! - A history without commits, aborts, fencings and timeouts in both transaction versions proves
+//!   nothing.
 
 mod account;
 mod stable;

@@ -3,7 +3,8 @@
 //!
 //! - They use the crate `kafka-protocol`, with the request versions that each transaction version
 //!   needs. They know the cluster only through a [`Run`], so they work with any Kafka broker.
-//! - A transaction is `ok` if its commit was acknowledged, `fail` if no commit can have taken effect, and `info` otherwise.
+//! - A transaction is `ok` if its commit was acknowledged, `fail` if no commit can have taken
+//!   effect, and `info` otherwise.
 //! - An error code that no fault explains is a problem of the run.
 
 mod client;
@@ -22,7 +23,8 @@ use uuid::Uuid;
 
 use crate::history::{Action, Index, Key, Kind, Note, Offset, Value};
 
-/// Settings of the brokers that the clients count on: short sessions, and few partitions for coordinators.
+/// Settings of the brokers that the clients count on: short sessions, and few partitions for
+/// coordinators.
 pub const CONFIG: [&str; 9] = [
     "transaction.state.log.num.partitions=6",
     "offsets.topic.num.partitions=6",

@@ -1,7 +1,9 @@
-//! The records that this crate writes to disk and to the network, serialized as rkyv archives. docs/formats/ describes their bytes.
+//! The records that this crate writes to disk and to the network, serialized as rkyv archives.
+//! docs/formats/ describes their bytes.
 //!
-//! The layout of these types is part of the disk and wire formats. Do not change or reorder fields, and add enum variants only at the end.
-//! If a type has to change, every frame that contains it needs a new format version and a new golden file.
+//! The layout of these types is part of the disk and wire formats. Do not change or reorder fields,
+//! and add enum variants only at the end. If a type has to change, every frame that contains it
+//! needs a new format version and a new golden file.
 
 use rkyv::api::high::HighValidator;
 use rkyv::bytecheck::CheckBytes;
@@ -31,8 +33,8 @@ pub(crate) struct MemberRecord {
     pub(crate) address: String,
 }
 
-/// The members of the quorum. `voters` holds one set of node ids, or the old and the new set during a membership change (joint consensus).
-/// A member that is in no voter set is an observer.
+/// The members of the quorum. `voters` holds one set of node ids, or the old and the new set during
+/// a membership change (joint consensus). A member that is in no voter set is an observer.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MembershipRecord {
     pub(crate) voters: Vec<Vec<u64>>,
@@ -53,7 +55,8 @@ pub(crate) struct EntryRecord {
     pub(crate) payload: PayloadRecord,
 }
 
-/// The metadata of a snapshot: the last log entry that the snapshot includes, and the membership as of that entry.
+/// The metadata of a snapshot: the last log entry that the snapshot includes, and the membership as
+/// of that entry.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotMetaRecord {
     pub(crate) last: Option<LogIdRecord>,
@@ -78,7 +81,8 @@ where
     bytes.into_vec()
 }
 
-/// Returns a zero-copy view of an archive, or `None` if the bytes are malformed. Only the structure is validated, not the values.
+/// Returns a zero-copy view of an archive, or `None` if the bytes are malformed. Only the structure
+/// is validated, not the values.
 pub(crate) fn zero_copy_view<T>(bytes: &[u8]) -> Option<&T::Archived>
 where
     T: Archive,

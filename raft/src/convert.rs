@@ -79,8 +79,9 @@ impl From<MembershipRecord> for Membership {
         let sets: Vec<BTreeSet<NodeId>> = sets
             .map(|set| set.into_iter().map(NodeId).collect())
             .collect();
-        // openraft requires every voter to be a member, but a faulty peer may omit a voter from `members`. So start with a placeholder
-        // member for each voter. A placeholder has the all-zero directory id, so no real node answers calls to it.
+        // openraft requires every voter to be a member, but a faulty peer may omit a voter from
+        // `members`. So start with a placeholder member for each voter. A placeholder has the
+        // all-zero directory id, so no real node answers calls to it.
         let voters = sets.iter().flatten();
         let mut members: BTreeMap<NodeId, Member> =
             voters.map(|voter| (*voter, Member::default())).collect();
@@ -153,7 +154,8 @@ impl From<&SnapshotMeta> for SnapshotMetaRecord {
             last,
             membership_at: meta.last_membership.log_id().map(Into::into),
             membership: meta.last_membership.membership().into(),
-            // The id depends only on the snapshot's last entry, so a new leader can resume the old leader's transfer of an equal snapshot.
+            // The id depends only on the snapshot's last entry, so a new leader can resume the old
+            // leader's transfer of an equal snapshot.
             id: format!("{term}-{index}"),
         }
     }

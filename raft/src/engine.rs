@@ -1,4 +1,5 @@
-//! Aliases for openraft's types with this crate's type parameters filled in. The crate calls the openraft instance the *engine*.
+//! Aliases for openraft's types with this crate's type parameters filled in. The crate calls the
+//! openraft instance the *engine*.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use crate::machine::StateMachineAdapter;
 use crate::types::{Member, NodeId};
 
 openraft::declare_raft_types!(
-    /// The type parameters of openraft. With this `LeaderId`, a term has at most one leader, as in standard Raft (invariant Q2).
+    /// The type parameters of openraft. With this `LeaderId`, a term has at most one leader, as in
+    /// standard Raft (invariant Q2).
     pub(crate) Types:
         D = Command,
         R = CommandResponse,
@@ -56,6 +58,7 @@ impl fmt::Debug for Command {
     }
 }
 
-/// The bytes that the state machine returns when it applies a command. Empty for a log entry that is not a command.
+/// The bytes that the state machine returns when it applies a command. Empty for a log entry that
+/// is not a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CommandResponse(pub(crate) Vec<u8>);

@@ -1,7 +1,8 @@
 //! Removes the bytes of past commands from the disk, because a command may hold a secret.
 //!
-//! An erasure starts a new segment, takes a snapshot, and purges the older entries once the snapshot is durable. All three steps also occur
-//! in normal operation, so a crash during an erasure needs no special recovery.
+//! An erasure starts a new segment, takes a snapshot, and purges the older entries once the
+//! snapshot is durable. All three steps also occur in normal operation, so a crash during an
+//! erasure needs no special recovery.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,8 +19,8 @@ use crate::types::LogIndex;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Raft {
-    /// Lists the log and snapshot files in `dir`, except the empty preallocated segment. The list includes old files that a repair or a
-    /// recovery has renamed to `*.aside`.
+    /// Lists the log and snapshot files in `dir`, except the empty preallocated segment. The list
+    /// includes old files that a repair or a recovery has renamed to `*.aside`.
     ///
     /// # Errors
     ///
@@ -37,8 +38,9 @@ impl Raft {
         Ok(files)
     }
 
-    /// Removes past commands from this node's disk: takes a new snapshot, then deletes the old snapshot and all entries written so far.
-    /// The call waits until the disk has space and the quorum has committed these entries.
+    /// Removes past commands from this node's disk: takes a new snapshot, then deletes the old
+    /// snapshot and all entries written so far. The call waits until the disk has space and the
+    /// quorum has committed these entries.
     ///
     /// # Errors
     ///
@@ -58,8 +60,9 @@ impl Raft {
             return Ok(());
         };
         while log.last_purged_index() < Some(last.0) {
-            // Repeat the request on every poll, because openraft may not have acted on it. openraft ignores a snapshot request while it
-            // builds another snapshot, and postpones a purge while it is still sending the entries to a follower.
+            // Repeat the request on every poll, because openraft may not have acted on it. openraft
+            // ignores a snapshot request while it builds another snapshot, and postpones a purge
+            // while it is still sending the entries to a follower.
             let metrics = self.metrics();
             if metrics.snapshot >= Some(last) {
                 self.trigger_purge(last).await?;
@@ -68,8 +71,9 @@ impl Raft {
             }
             self.wait_for_next_poll().await?;
         }
-        // Flush twice, to be sure that the purged segment files are deleted. The log writer may handle the first flush together with the
-        // purge, and then acknowledges that flush before it deletes the files.
+        // Flush twice, to be sure that the purged segment files are deleted. The log writer may
+        // handle the first flush together with the purge, and then acknowledges that flush before
+        // it deletes the files.
         log.flush().await.map_err(failed)?;
         log.flush().await.map_err(failed)
     }

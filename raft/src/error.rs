@@ -56,7 +56,8 @@ pub enum StartError {
     Engine(#[source] Fatal),
 }
 
-/// An error after which the node cannot continue, so its process must exit. The error is cheap to clone.
+/// An error after which the node cannot continue, so its process must exit. The error is cheap to
+/// clone.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("the quorum node stopped: {0}")]
 pub struct Fatal(pub Arc<dyn Error + Send + Sync>);
@@ -64,14 +65,15 @@ pub struct Fatal(pub Arc<dyn Error + Send + Sync>);
 /// The reason why a proposal failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// This node is not the leader and did not accept the command. The caller can safely resend the command to the leader.
+    /// This node is not the leader and did not accept the command. The caller can safely resend the
+    /// command to the leader.
     #[error("not the leader (the leader is {leader:?})")]
     NotLeader {
         /// The current leader, if known.
         leader: Option<NodeId>,
     },
-    /// The node accepted the command, but then lost its leadership or stopped. The command may or may not be applied later, so the caller
-    /// must not report success.
+    /// The node accepted the command, but then lost its leadership or stopped. The command may or
+    /// may not be applied later, so the caller must not report success.
     #[error("the outcome is unknown: the leadership ended before the command was applied")]
     OutcomeUnknown,
     /// The command was refused because it exceeds the size limit.
@@ -82,7 +84,8 @@ pub enum ProposeError {
         /// The limit, in bytes.
         max: usize,
     },
-    /// The command was refused because the log's disk is full. A retry can succeed once there is space.
+    /// The command was refused because the log's disk is full. A retry can succeed once there is
+    /// space.
     #[error("the disk of the quorum log is full")]
     DiskFull,
     /// The node has stopped. If it stopped during the call, the command may still be applied.
@@ -99,7 +102,8 @@ pub enum BarrierError {
         /// The current leader, if known.
         leader: Option<NodeId>,
     },
-    /// No majority confirmed the leadership in time, or this leader has paused its heartbeats to let another voter lead.
+    /// No majority confirmed the leadership in time, or this leader has paused its heartbeats to
+    /// let another voter lead.
     #[error("no majority confirmed the leadership")]
     NoQuorum,
     /// The node has stopped.
@@ -110,7 +114,8 @@ pub enum BarrierError {
 /// Why a quorum was not initialised.
 #[derive(Debug, thiserror::Error)]
 pub enum InitializeError {
-    /// The node has already stored a vote or entries. A second initialisation could create two clusters with conflicting histories.
+    /// The node has already stored a vote or entries. A second initialisation could create two
+    /// clusters with conflicting histories.
     #[error("the quorum log is not empty")]
     NotEmpty,
     /// The given members do not include this node with its directory id.
@@ -142,7 +147,8 @@ pub enum MembershipError {
     /// The change would leave the quorum without voters.
     #[error("a quorum needs at least one voter")]
     NoVoters,
-    /// The node accepted the change, but then lost its leadership. The change may or may not be applied later.
+    /// The node accepted the change, but then lost its leadership. The change may or may not be
+    /// applied later.
     #[error("the outcome is unknown: the leadership ended before the change was applied")]
     OutcomeUnknown,
     /// The node has stopped.

@@ -1,7 +1,8 @@
 //! Tests each format with golden files, round trips and arbitrary input.
 //!
-//! A golden file holds the bytes that this version writes. If a comparison fails, the format has changed. Such a change needs a new format
-//! version and a new golden file, and the old file must remain readable. `OTTLA_BLESS=1` writes the golden files that are missing.
+//! A golden file holds the bytes that this version writes. If a comparison fails, the format has
+//! changed. Such a change needs a new format version and a new golden file, and the old file must
+//! remain readable. `OTTLA_BLESS=1` writes the golden files that are missing.
 
 use std::path::Path;
 
@@ -291,8 +292,8 @@ proptest! {
         prop_assert_eq!(position, bytes.len());
     }
 
-    /// Each frame is tied to the checksum of the frame before it (`chain`). Decoding with the checksum `other` simulates a wrong
-    /// predecessor.
+    /// Each frame is tied to the checksum of the frame before it (`chain`). Decoding with the
+    /// checksum `other` simulates a wrong predecessor.
     #[test]
     fn a_frame_with_the_wrong_sequence_or_predecessor_is_rejected(
         entry in any_entry(), sequence in 0..u64::MAX - 10, chain: u32, other: u32,
@@ -313,7 +314,8 @@ proptest! {
         run_all_decoders(&bytes);
     }
 
-    /// Wraps the random bytes in a frame with a valid checksum, so that they reach the rkyv decoder.
+    /// Wraps the random bytes in a frame with a valid checksum, so that they reach the rkyv
+    /// decoder.
     #[test]
     fn decoding_a_valid_frame_with_an_arbitrary_body_does_not_panic(
         body in prop::collection::vec(any::<u8>(), 0..300), kind in 0..8_u8,

@@ -6,7 +6,8 @@
 //! - A directory's entries are durable once [`Fs::sync_dir`] has returned.
 //! - A new directory's own name is durable once [`Fs::create_dir`] has returned.
 //!
-//! The caller must never retry a failed sync. The kernel may have dropped the dirty pages, so a second call could falsely report success.
+//! The caller must never retry a failed sync. The kernel may have dropped the dirty pages, so a
+//! second call could falsely report success.
 
 #![allow(
     clippy::missing_errors_doc,
@@ -26,8 +27,9 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt as _, PermissionsExt as _};
 
 /// Operations on the paths and directories of a file system.
 pub trait Fs: fmt::Debug + Send + Sync {
-    /// Creates `dir` and syncs its parent directory, which must exist. The parent is synced even if `dir` already exists, because an
-    /// earlier process may have been killed between creating `dir` and syncing.
+    /// Creates `dir` and syncs its parent directory, which must exist. The parent is synced even if
+    /// `dir` already exists, because an earlier process may have been killed between creating `dir`
+    /// and syncing.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Creates an empty file for reading and writing. It fails if the name exists.
@@ -36,7 +38,8 @@ pub trait Fs: fmt::Debug + Send + Sync {
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
 
-    /// Opens an existing file for reading only. Use this method if the file system may be mounted read-only.
+    /// Opens an existing file for reading only. Use this method if the file system may be mounted
+    /// read-only.
     fn open_to_read(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         self.open(path)
     }
@@ -122,7 +125,8 @@ pub(crate) fn list_or_empty(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> 
     }
 }
 
-/// Renames each file in `names` to `NAME.aside`, in the given order, and syncs `dir` after each rename. A node never loads `.aside` files.
+/// Renames each file in `names` to `NAME.aside`, in the given order, and syncs `dir` after each
+/// rename. A node never loads `.aside` files.
 pub(crate) fn rename_with_aside_suffix(
     fs: &dyn Fs,
     dir: &Path,
@@ -145,8 +149,9 @@ impl Fs for StdFs {
             Err(_) if dir.is_dir() => {}
             made => made?,
         }
-        // Make the directory private: Raft commands may hold secrets, and older releases left world-readable files in it. Ignore a failure,
-        // because some file systems do not support permissions.
+        // Make the directory private: Raft commands may hold secrets, and older releases left
+        // world-readable files in it. Ignore a failure, because some file systems do not support
+        // permissions.
         let _ = std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700));
         let parent = dir.parent().unwrap_or(dir);
         self.sync_dir(parent)
@@ -228,8 +233,8 @@ impl File for StdFile {
             reason = "a map of a file that this process never writes or truncates again; the data \
                       directory's lock keeps other processes out"
         )]
-        // SAFETY: callers map only sealed segments. A sealed segment may be renamed or unlinked but is never rewritten, so the mapped pages
-        // do not change.
+        // SAFETY: callers map only sealed segments. A sealed segment may be renamed or unlinked but
+        // is never rewritten, so the mapped pages do not change.
         let map = unsafe { memmap2::Mmap::map(&self.0)? };
         Ok(Mapping::Map(map))
     }

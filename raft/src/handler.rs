@@ -1,10 +1,12 @@
-//! Handles the Raft calls that other nodes make to this one, and validates each call before openraft sees it.
+//! Handles the Raft calls that other nodes make to this one, and validates each call before
+//! openraft sees it.
 //!
-//! - A call that is addressed to another cluster, node or directory has no effect. A node with a wiped disk therefore cannot vote or
-//!   acknowledge entries in the name of its previous disk.
-//! - The caller need not be in this node's copy of the membership, which may be outdated. For example, the leader may have rejoined with a
-//!   new disk while this node was down.
-//! - Values that openraft trusts without checking are validated here, because the peer may be faulty or an impostor.
+//! - A call that is addressed to another cluster, node or directory has no effect. A node with a
+//!   wiped disk therefore cannot vote or acknowledge entries in the name of its previous disk.
+//! - The caller need not be in this node's copy of the membership, which may be outdated. For
+//!   example, the leader may have rejoined with a new disk while this node was down.
+//! - Values that openraft trusts without checking are validated here, because the peer may be
+//!   faulty or an impostor.
 
 mod append;
 mod fork;
@@ -71,7 +73,8 @@ impl RaftInner {
             return Err(Refusal::NotAddressed);
         }
         self.elections.election_timer.record_rpc_from_member();
-        // If a full disk blocks the log writer, refuse the call at once. openraft would not answer until the disk has space.
+        // If a full disk blocks the log writer, refuse the call at once. openraft would not answer
+        // until the disk has space.
         if *self.log.watch_write_blocked().borrow() {
             return Err(Refusal::DiskFull);
         }
@@ -151,8 +154,8 @@ impl RaftInner {
         VoterStatus::of(self.config.node, self.config.directory, membership)
     }
 
-    /// Restarts the election timer if the caller's `vote` shows that it is a leader whose term is at least this node's term. The timer
-    /// cannot expire until the returned guard is dropped.
+    /// Restarts the election timer if the caller's `vote` shows that it is a leader whose term is
+    /// at least this node's term. The timer cannot expire until the returned guard is dropped.
     fn suspend_timer_for_leader(&self, vote: &VoteRecord) -> Option<TimerSuspensionGuard> {
         let term = self
             .engine
@@ -182,11 +185,12 @@ fn is_well_formed(call: &Call) -> bool {
     call.sender_vote().is_well_formed() && is_possible
 }
 
-/// Keeps the calling node from learning that this node has voted for the caller's node id in a later election. Returns a refusal if
-/// `answer` contains such a vote, and otherwise returns `answer`.
+/// Keeps the calling node from learning that this node has voted for the caller's node id in a
+/// later election. Returns a refusal if `answer` contains such a vote, and otherwise returns
+/// `answer`.
 ///
-/// That vote may have been for another process with the same node id but a different disk. If the caller saw the vote, it would adopt the
-/// vote and could lead without having been elected.
+/// That vote may have been for another process with the same node id but a different disk. If the
+/// caller saw the vote, it would adopt the vote and could lead without having been elected.
 fn refuse_if_later_vote_names_caller(
     answer: Answer,
     requested: &VoteRecord,

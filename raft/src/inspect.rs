@@ -1,11 +1,12 @@
 //! Decodes log segments and snapshots for diagnostic tools.
 //!
-//! Nothing in this module changes a file. [`verify`] checks whether a node could start from its files. `segment` and `snapshot` only decode
-//! the bytes that they are given, which may be damaged.
+//! Nothing in this module changes a file. [`verify`] checks whether a node could start from its
+//! files. `segment` and `snapshot` only decode the bytes that they are given, which may be damaged.
 
 use crate::archive::{self, ArchivedPayloadRecord, EntryRecord, LogIdRecord, MembershipRecord};
 use crate::log::frame::{self, Content, FrameChainState, FrameError};
-// The fuzz targets compile this file without the `repair` module, so fuzzing builds omit this re-export.
+// The fuzz targets compile this file without the `repair` module, so fuzzing builds omit this
+// re-export.
 #[cfg(not(fuzzing))]
 pub use crate::repair::verify;
 use crate::snapshot::{self, DecodeError};
@@ -78,7 +79,8 @@ pub enum Payload {
 /// The members of the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// The sets of voters: normally one set, but the old and the new set during a membership change.
+    /// The sets of voters: normally one set, but the old and the new set during a membership
+    /// change.
     pub voters: Vec<Vec<NodeId>>,
     /// All members.
     pub members: Vec<(NodeId, Member)>,
@@ -107,7 +109,8 @@ pub struct Snapshot<'a> {
     pub state: &'a [u8],
 }
 
-/// Iterates over the frames of a segment. The iteration ends after the first error: an incomplete write, damage, or a newer format.
+/// Iterates over the frames of a segment. The iteration ends after the first error: an incomplete
+/// write, damage, or a newer format.
 pub fn segment(bytes: &[u8]) -> impl Iterator<Item = Result<Frame, Damage>> {
     let mut position = 0;
     let mut chain_state: Option<FrameChainState> = None;

@@ -7,7 +7,8 @@ thread_local! {
     static SEEDED_RNG_STATE: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Makes the jitter of all nodes on this thread repeatable. With `None`, the system provides the randomness.
+/// Makes the jitter of all nodes on this thread repeatable. With `None`, the system provides the
+/// randomness.
 pub(crate) fn seed_this_thread(seed: Option<u64>) {
     SEEDED_RNG_STATE.set(seed);
 }
@@ -24,7 +25,8 @@ pub(crate) fn random_fraction() -> f64 {
     f64::from(step) / f64::from(FRACTION_DENOMINATOR)
 }
 
-/// Returns a random number. Uses `SplitMix64` if this thread has a seed, and the randomness of `RandomState` otherwise.
+/// Returns a random number. Uses `SplitMix64` if this thread has a seed, and the randomness of
+/// `RandomState` otherwise.
 fn next_random() -> u64 {
     let Some(seed) = SEEDED_RNG_STATE.get() else {
         return RandomState::new().hash_one(());

@@ -1,15 +1,19 @@
 //! A durable, replicated log of opaque commands, built on openraft. It knows nothing about Kafka.
 //!
-//! Start each node with [`Raft::start`]. In a new quorum, exactly one node then sets the initial members. Submit commands to the leader
-//! with [`Raft::propose`]. Every node applies the committed commands to its [`StateMachine`].
+//! Start each node with [`Raft::start`]. In a new quorum, exactly one node then sets the initial
+//! members. Submit commands to the leader with [`Raft::propose`]. Every node applies the committed
+//! commands to its [`StateMachine`].
 //!
 //! - Invariant Q1: committed entries are applied once, in order, on every node.
 //! - Invariant Q2: a term has at most one leader.
-//! - Invariant Q3: when `Raft::barrier` succeeds, the node has applied every entry that was committed before the call.
-//! - Invariant Q4: votes and entries are synced before they are acknowledged, so a power failure cannot undo them.
+//! - Invariant Q3: when `Raft::barrier` succeeds, the node has applied every entry that was
+//!   committed before the call.
+//! - Invariant Q4: votes and entries are synced before they are acknowledged, so a power failure
+//!   cannot undo them.
 //!
-//! A broken invariant, a failed sync or damage to durable data stops the node (see [`Raft::fatal`]). A node with a full disk keeps running:
-//! it refuses new commands, and uses the log's preallocated space for votes and elections.
+//! A broken invariant, a failed sync or damage to durable data stops the node (see
+//! [`Raft::fatal`]). A node with a full disk keeps running: it refuses new commands, and uses the
+//! log's preallocated space for votes and elections.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 

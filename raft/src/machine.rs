@@ -1,8 +1,10 @@
 //! Adapts the user's state machine to openraft.
 //!
-//! The state is persisted only in snapshots. At startup, the node restores the newest snapshot and replays the later entries in order.
+//! The state is persisted only in snapshots. At startup, the node restores the newest snapshot and
+//! replays the later entries in order.
 //!
-//! With `IoMode::Thread`, snapshots and large commands are processed on another thread, so that they do not delay the quorum's heartbeats.
+//! With `IoMode::Thread`, snapshots and large commands are processed on another thread, so that
+//! they do not delay the quorum's heartbeats.
 
 use std::io;
 use std::sync::Arc;
@@ -22,18 +24,21 @@ use crate::ports::StateMachine;
 use crate::snapshot::SnapshotStore;
 use crate::types::LogIndex;
 
-/// With `IoMode::Thread`, an `apply` call applies commands directly on the async runtime while their total size is within this limit.
-/// It applies the remaining commands on a thread that may block.
+/// With `IoMode::Thread`, an `apply` call applies commands directly on the async runtime while
+/// their total size is within this limit. It applies the remaining commands on a thread that may
+/// block.
 const BYTES_APPLIED_ON_ASYNC_RUNTIME_MAX: usize = 64 << 10;
-/// A snapshot is due once the commands applied since the last snapshot would fill this many segments.
+/// A snapshot is due once the commands applied since the last snapshot would fill this many
+/// segments.
 const SEGMENTS_BETWEEN_SNAPSHOTS: usize = 16;
 
 pub(crate) struct StateMachineAdapter {
-    /// The state machine that was passed to `Raft::start`. The mutex is never contended: it exists only so that slow operations can run
-    /// on another thread, through `spawn_blocking`.
+    /// The state machine that was passed to `Raft::start`. The mutex is never contended: it exists
+    /// only so that slow operations can run on another thread, through `spawn_blocking`.
     user: Arc<Mutex<Box<dyn StateMachine>>>,
     io: IoMode,
-    /// The total size of the commands applied since a snapshot was last taken, installed or requested, in bytes.
+    /// The total size of the commands applied since a snapshot was last taken, installed or
+    /// requested, in bytes.
     bytes_since_snapshot: usize,
     bytes_since_snapshot_max: usize,
     snapshot_due: watch::Sender<()>,
@@ -44,7 +49,8 @@ pub(crate) struct StateMachineAdapter {
 }
 
 impl StateMachineAdapter {
-    /// Wraps the state machine `user`, and restores its state from the newest snapshot if a snapshot exists.
+    /// Wraps the state machine `user`, and restores its state from the newest snapshot if a
+    /// snapshot exists.
     pub(crate) fn open(
         mut user: Box<dyn StateMachine>,
         snapshots: SnapshotStore,
@@ -86,7 +92,8 @@ impl StateMachineAdapter {
         self.last_applied
     }
 
-    /// Returns a receiver that is notified whenever enough bytes have been applied to make a snapshot due.
+    /// Returns a receiver that is notified whenever enough bytes have been applied to make a
+    /// snapshot due.
     pub(crate) fn watch_snapshot_due(&self) -> watch::Receiver<()> {
         self.snapshot_due.subscribe()
     }
@@ -105,7 +112,8 @@ impl StateMachineAdapter {
         match done.map_err(tokio::task::JoinError::try_into_panic) {
             Ok(result) => result,
             Err(Ok(panic)) => std::panic::resume_unwind(panic),
-            // The blocking task was cancelled because the runtime is shutting down. Wait here until the runtime drops this task too.
+            // The blocking task was cancelled because the runtime is shutting down. Wait here until
+            // the runtime drops this task too.
             Err(Err(_)) => std::future::pending().await,
         }
     }
@@ -146,7 +154,8 @@ impl RaftStateMachine<Types> for StateMachineAdapter {
         }
         self.applied
             .send_replace(self.last_applied.map(|id| LogIndex(id.index)));
-        // Respond only after publishing the applied index, so that a proposer always sees its own command as applied.
+        // Respond only after publishing the applied index, so that a proposer always sees its own
+        // command as applied.
         for (responder, response) in responses {
             responder.send(response);
         }

@@ -1,20 +1,25 @@
-//! Determines whether a majority of the voters still answers the leader. Pure: it uses no I/O and no clock.
+//! Determines whether a majority of the voters still answers the leader. Pure: it uses no I/O and
+//! no clock.
 //!
-//! A leader that is cut off from the other nodes still considers itself the leader, because it cannot learn of a newer term. Health reports
-//! therefore treat a leader as working only while a majority of the voters keeps answering it.
+//! A leader that is cut off from the other nodes still considers itself the leader, because it
+//! cannot learn of a newer term. Health reports therefore treat a leader as working only while a
+//! majority of the voters keeps answering it.
 
 use std::time::Duration;
 
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
-/// How long a voter counts as reachable after its last response. This must exceed `HEARTBEAT_PAUSE_DURATION`, the time for which a leader
-/// deliberately sends no heartbeats so that another voter can be elected.
+/// How long a voter counts as reachable after its last response. This must exceed
+/// `HEARTBEAT_PAUSE_DURATION`, the time for which a leader deliberately sends no heartbeats so that
+/// another voter can be elected.
 const VOTER_UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 
-/// If no majority of the voters has answered recently, returns the voters that have not. Otherwise returns `None`.
+/// If no majority of the voters has answered recently, returns the voters that have not. Otherwise
+/// returns `None`.
 ///
-/// `voters` pairs each voter's id with the time since its last answer: `None` if it has never answered, and zero for the leader itself.
+/// `voters` pairs each voter's id with the time since its last answer: `None` if it has never
+/// answered, and zero for the leader itself.
 pub fn missing<Id>(voters: impl IntoIterator<Item = (Id, Option<Duration>)>) -> Option<Vec<Id>> {
     let (heard, silent): (Vec<_>, Vec<_>) = voters
         .into_iter()
@@ -22,7 +27,8 @@ pub fn missing<Id>(voters: impl IntoIterator<Item = (Id, Option<Duration>)>) -> 
     (heard.len() <= silent.len()).then(|| silent.into_iter().map(|(id, _)| id).collect())
 }
 
-/// Formats the message that `leader` has lost its majority because the `silent` voters do not answer.
+/// Formats the message that `leader` has lost its majority because the `silent` voters do not
+/// answer.
 pub fn describe(leader: impl std::fmt::Display, silent: &[impl ToString]) -> String {
     let silent: Vec<_> = silent.iter().map(ToString::to_string).collect();
     format!(
@@ -33,9 +39,11 @@ pub fn describe(leader: impl std::fmt::Display, silent: &[impl ToString]) -> Str
 }
 
 impl Metrics {
-    /// Returns the voters that do not answer, if this node considers itself the leader but has lost its majority.
+    /// Returns the voters that do not answer, if this node considers itself the leader but has lost
+    /// its majority.
     ///
-    /// During a membership change, the leader needs a majority in both the old and the new voter set.
+    /// During a membership change, the leader needs a majority in both the old and the new voter
+    /// set.
     pub fn lost_majority(&self) -> Option<Vec<NodeId>> {
         if self.leader != Some(self.node) {
             return None;

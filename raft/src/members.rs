@@ -1,18 +1,21 @@
-//! Decides the next membership change. The leader compares the stored membership with the nodes that answer, and with the directory ids
-//! that they report. Pure: it uses no I/O and no clock.
+//! Decides the next membership change. The leader compares the stored membership with the nodes
+//! that answer, and with the directory ids that they report. Pure: it uses no I/O and no clock.
 //!
-//! - A voter is identified by its node id *and its directory id*. When a disk is replaced, the leader removes the old voter, adds the node
-//!   as an observer, and promotes it once it has caught up.
-//! - The leader makes one change at a time. It removes a replaced voter only if the other voters that answer are a majority of all voters.
-//!   Otherwise the change could not be committed, and would block all later entries.
-//! - A change that a previous leader left unfinished is completed first. Until then, commits need a majority of both the old and the new
-//!   voters, although the list of voters may look final.
-//! - The stored membership takes precedence over `--peers`, which supplies addresses. No member is removed for being absent from `--peers`.
-//! - With three or more voters, the leader aims for an odd number of voters. Four voters tolerate only one failure, like three, but each
-//!   commit needs one more acknowledgement.
+//! - A voter is identified by its node id *and its directory id*. When a disk is replaced, the
+//!   leader removes the old voter, adds the node as an observer, and promotes it once it has caught
+//!   up.
+//! - The leader makes one change at a time. It removes a replaced voter only if the other voters
+//!   that answer are a majority of all voters. Otherwise the change could not be committed, and
+//!   would block all later entries.
+//! - A change that a previous leader left unfinished is completed first. Until then, commits need a
+//!   majority of both the old and the new voters, although the list of voters may look final.
+//! - The stored membership takes precedence over `--peers`, which supplies addresses. No member is
+//!   removed for being absent from `--peers`.
+//! - With three or more voters, the leader aims for an odd number of voters. Four voters tolerate
+//!   only one failure, like three, but each commit needs one more acknowledgement.
 //!
-//! This file has the rules for the nodes listed in `--peers`. [`Seating`] adds the rules for node roles, for nodes that joined later, for
-//! dead voters and for operators' requests.
+//! This file has the rules for the nodes listed in `--peers`. [`Seating`] adds the rules for node
+//! roles, for nodes that joined later, for dead voters and for operators' requests.
 
 mod orders;
 mod seats;
@@ -28,7 +31,8 @@ pub use seats::{Seating, Step, are_voters_chosen};
 
 /// A member that has not answered for this long does not count as healthy.
 const UNRESPONSIVE_MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of entries by which an observer may lag behind the leader and still be promoted to voter.
+/// The maximum number of entries by which an observer may lag behind the leader and still be
+/// promoted to voter.
 const PROMOTION_LAG_MAX: u64 = 100;
 
 /// A node that is currently reachable, with the directory id and the address that the node reports.
@@ -55,8 +59,9 @@ impl Leaving {
     }
 }
 
-/// Whether the leader will promote any of the `waiting_count` running nodes that are waiting to become voters.
-/// If `voter_count` is odd and at least three, two nodes must be waiting, because promoting only one would make the number even.
+/// Whether the leader will promote any of the `waiting_count` running nodes that are waiting to
+/// become voters. If `voter_count` is odd and at least three, two nodes must be waiting, because
+/// promoting only one would make the number even.
 pub fn is_vote_due(voter_count: usize, waiting_count: usize) -> bool {
     waiting_count > usize::from(voter_count > 2 && voter_count % 2 == 1)
 }
@@ -66,7 +71,8 @@ pub fn is_vote_due(voter_count: usize, waiting_count: usize) -> bool {
 pub enum Change {
     /// Adds a node as an observer.
     AddLearner(Seen),
-    /// Removes an observer whose disk was replaced, so that it can be added again with its new directory id.
+    /// Removes an observer whose disk was replaced, so that it can be added again with its new
+    /// directory id.
     RemoveLearner(NodeId),
     /// Removes an observer that is leaving the quorum.
     Dismiss(NodeId),
@@ -78,13 +84,14 @@ pub enum Change {
     Address(NodeId, String),
 }
 
-/// Returns the next membership change, or `None` if no change is both needed and safe now. `metrics` must come from the leader. `seen`
-/// lists the reachable nodes of the cluster.
+/// Returns the next membership change, or `None` if no change is both needed and safe now.
+/// `metrics` must come from the leader. `seen` lists the reachable nodes of the cluster.
 pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Change> {
     if let [_, .., after] = &metrics.voter_sets[..] {
-        // Two voter sets (joint consensus) mean that a membership change is unfinished, so finish it. If this node, the leader, is not
-        // among the new voters, use `Change::Voters`, which removes it from the membership. `Change::FewerVotes` would make it an observer,
-        // and openraft would let it keep leading.
+        // Two voter sets (joint consensus) mean that a membership change is unfinished, so finish
+        // it. If this node, the leader, is not among the new voters, use `Change::Voters`, which
+        // removes it from the membership. `Change::FewerVotes` would make it an observer, and
+        // openraft would let it keep leading.
         let after = after.clone();
         let stays = after.contains(&metrics.node);
         return Some(if stays {
@@ -103,8 +110,9 @@ pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Optio
     })
 }
 
-/// Returns the change that demotes the voters in `leaving`. To keep the number of voters odd, it may promote or demote one more node.
-/// Returns `None` if no voter is leaving, if the leader itself is leaving, or if too few voters are healthy to commit the change.
+/// Returns the change that demotes the voters in `leaving`. To keep the number of voters odd, it
+/// may promote or demote one more node. Returns `None` if no voter is leaving, if the leader itself
+/// is leaving, or if too few voters are healthy to commit the change.
 fn plan_demotion_of_leaving_voters(
     metrics: &Metrics,
     seen: &[Seen],
@@ -119,7 +127,8 @@ fn plan_demotion_of_leaving_voters(
         if let Some(next) = promotable_observers(metrics, seen, leaving).first() {
             after.insert(*next);
         } else if after.len() > 2 {
-            // Demote one more voter to keep the number of voters odd. Prefer a voter that does not answer.
+            // Demote one more voter to keep the number of voters odd. Prefer a voter that does not
+            // answer.
             let others = after.iter().copied().filter(|node| *node != metrics.node);
             let last = others.max_by_key(|node| (!is_healthy(metrics, *node), *node));
             after.retain(|node| Some(*node) != last);
@@ -128,7 +137,8 @@ fn plan_demotion_of_leaving_voters(
     has_joint_majority(metrics, &after).then_some(Change::FewerVotes(after))
 }
 
-/// Whether a majority of the current voters has responded recently, and also a majority of `after`, the voters after a proposed change.
+/// Whether a majority of the current voters has responded recently, and also a majority of `after`,
+/// the voters after a proposed change.
 fn has_joint_majority(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
     let healthy = |set: &BTreeSet<NodeId>| {
         set.iter()
@@ -163,7 +173,8 @@ fn next_change_for_node(
     let has_same_disk = |known: &Member| known.directory == seen.member.directory;
     let known = metrics.voters.get(&node);
     let known = known.or_else(|| metrics.observers.get(&node));
-    // A node may answer at two addresses. Keep its stored address as long as the node still answers there.
+    // A node may answer at two addresses. Keep its stored address as long as the node still answers
+    // there.
     let is_known_there = |known: &Member| {
         let mut of_node = all.iter().filter(|other| other.node == node);
         of_node.any(|other| other.member == *known)
@@ -213,8 +224,8 @@ fn has_healthy_majority_without(metrics: &Metrics, node: NodeId) -> bool {
     healthy.count() > metrics.voters.len() / 2
 }
 
-/// Whether `node` lags by at most `PROMOTION_LAG_MAX` entries and has the latest membership entry. Without that entry, the node might not
-/// know that it is a member, and would refuse to vote.
+/// Whether `node` lags by at most `PROMOTION_LAG_MAX` entries and has the latest membership entry.
+/// Without that entry, the node might not know that it is a member, and would refuse to vote.
 fn is_caught_up(metrics: &Metrics, node: NodeId) -> bool {
     let end = metrics
         .replicas
@@ -230,7 +241,8 @@ fn is_caught_up(metrics: &Metrics, node: NodeId) -> bool {
 pub fn describe_next(change: &Change, metrics: &Metrics) -> String {
     let is_interrupted = metrics.voter_sets.len() > 1;
     match change {
-        // This step completes an interrupted change whose reason is no longer known, so log only the resulting voters.
+        // This step completes an interrupted change whose reason is no longer known, so log only
+        // the resulting voters.
         Change::Voters(after) if is_interrupted => describe_new_voters(after),
         _ => describe(change, &metrics.voters),
     }
@@ -269,8 +281,9 @@ pub fn describe(change: &Change, voters: &BTreeMap<NodeId, Member>) -> String {
     }
 }
 
-/// Explains why this node has no leader: too few voters are available, or the node has not been admitted to the quorum.
-/// Returns `None` if neither is the case. `seen` lists the nodes that answer, including the local node.
+/// Explains why this node has no leader: too few voters are available, or the node has not been
+/// admitted to the quorum. Returns `None` if neither is the case. `seen` lists the nodes that
+/// answer, including the local node.
 pub fn describe_missing(metrics: &Metrics, seen: &[Seen]) -> Option<String> {
     let voters = &metrics.voters;
     if voters.is_empty() {
@@ -287,7 +300,8 @@ pub fn describe_missing(metrics: &Metrics, seen: &[Seen]) -> Option<String> {
         .find_map(|set| explain_missing_majority(set, voters, seen))
 }
 
-/// Explains which voters of `set` are unreachable or have lost their disk. Returns `None` if the available voters are a majority of `set`.
+/// Explains which voters of `set` are unreachable or have lost their disk. Returns `None` if the
+/// available voters are a majority of `set`.
 fn explain_missing_majority(
     set: &BTreeSet<NodeId>,
     voters: &BTreeMap<NodeId, Member>,
@@ -336,7 +350,8 @@ mod tests {
         }
     }
 
-    /// Returns the metrics of node 1 as the leader of voters 1 to `count`. All are healthy and caught up, and node n has disk n.
+    /// Returns the metrics of node 1 as the leader of voters 1 to `count`. All are healthy and
+    /// caught up, and node n has disk n.
     pub(super) fn leader_metrics(count: u8) -> Metrics {
         let nodes = || (1..=count).map(|node| NodeId(u64::from(node)));
         let replica = Replica {
@@ -435,7 +450,8 @@ mod tests {
         metrics.membership_at = near.log_end;
         let none = next_change_with_none_leaving(&metrics, &wiped);
         assert_eq!(none, None, "it does not know yet that it may vote");
-        // Node 3 loses its disk again before it is promoted to voter. It now reports another disk, 8, so its observer entry is removed.
+        // Node 3 loses its disk again before it is promoted to voter. It now reports another disk,
+        // 8, so its observer entry is removed.
         let again = Some(Change::RemoveLearner(NodeId(3)));
         assert_eq!(
             next_change_with_none_leaving(&metrics, &[reachable_node_with_disk(3, 8)]),
@@ -451,7 +467,8 @@ mod tests {
             next_change_with_none_leaving(&metrics, &[reachable_node_with_disk(3, 9)]),
             None
         );
-        // Voter 2 of two has a new disk. It is not removed, because the other voter alone is not a majority.
+        // Voter 2 of two has a new disk. It is not removed, because the other voter alone is not a
+        // majority.
         assert_eq!(
             next_change_with_none_leaving(&leader_metrics(2), &[reachable_node_with_disk(2, 9)]),
             None
@@ -524,7 +541,8 @@ mod tests {
             None,
             "it has two names"
         );
-        // If the directory has changed as well as the address, the node counts as a different voter.
+        // If the directory has changed as well as the address, the node counts as a different
+        // voter.
         let mut other = moved(3);
         other.member.directory = DirectoryId([9; 16]);
         assert_eq!(
@@ -533,9 +551,9 @@ mod tests {
         );
     }
 
-    /// Regression: the leader died halfway through promoting node 3, and the next leader never finished the change. Commits thus kept
-    /// needing a majority of the old voters too, which were only nodes 1 and 2. Losing either node stopped the quorum, and no log message
-    /// explained why.
+    /// Regression: the leader died halfway through promoting node 3, and the next leader never
+    /// finished the change. Commits thus kept needing a majority of the old voters too, which were
+    /// only nodes 1 and 2. Losing either node stopped the quorum, and no log message explained why.
     #[test]
     fn an_interrupted_membership_change_is_completed_first() {
         let mut metrics = leader_metrics(3);
@@ -618,11 +636,12 @@ mod tests {
             after(&leader_metrics(2), &[2]),
             Some(demotion_of_all_except(&[1]))
         );
-        // The leader, node 1, does not demote itself: another node must become leader first. If node 1 is the only voter, that cannot
-        // happen.
+        // The leader, node 1, does not demote itself: another node must become leader first. If
+        // node 1 is the only voter, that cannot happen.
         assert_eq!(after(&leader_metrics(5), &[1]), None);
         assert_eq!(after(&leader_metrics(1), &[1]), None);
-        // Node 3 is not demoted, because nodes 1 and 2 would be the only voters and node 2 does not answer.
+        // Node 3 is not demoted, because nodes 1 and 2 would be the only voters and node 2 does not
+        // answer.
         let mut metrics = leader_metrics(3);
         mark_unresponsive(&mut metrics, 2);
         assert_eq!(after(&metrics, &[3]), None);

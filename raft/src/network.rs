@@ -1,10 +1,13 @@
-//! Sends openraft's calls to other nodes. Each call is translated into this crate's own message format, which is stable across releases.
+//! Sends openraft's calls to other nodes. Each call is translated into this crate's own message
+//! format, which is stable across releases.
 //!
-//! Entries and snapshots use one connection, and heartbeats and votes use another, so a large call never delays a heartbeat. openraft sends
-//! a heartbeat only after the previous heartbeat has been answered. Between distant nodes, the round trip could exceed the election
-//! timeout, so this module sends additional heartbeats while openraft waits.
+//! Entries and snapshots use one connection, and heartbeats and votes use another, so a large call
+//! never delays a heartbeat. openraft sends a heartbeat only after the previous heartbeat has been
+//! answered. Between distant nodes, the round trip could exceed the election timeout, so this
+//! module sends additional heartbeats while openraft waits.
 //!
-//! An observer never starts an election, so the leader sends it heartbeats less often. New entries and commits are sent to it at once.
+//! An observer never starts an election, so the leader sends it heartbeats less often. New entries
+//! and commits are sent to it at once.
 
 mod peer_client;
 
@@ -37,20 +40,24 @@ use peer_client::{CallError, PeerClient};
 
 /// The backoff after a call that did not reach a voter.
 const UNREACHABLE_VOTER_BACKOFF: Duration = Duration::from_millis(20);
-/// The backoff for each KiB of a failed append, because a large request is expensive to build again.
+/// The backoff for each KiB of a failed append, because a large request is expensive to build
+/// again.
 const APPEND_BACKOFF_PER_KIB: Duration = Duration::from_micros(30);
 /// The interval between heartbeats to an observer.
 const OBSERVER_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// The backoff after a call that did not reach an observer.
 const UNREACHABLE_OBSERVER_BACKOFF: Duration = Duration::from_millis(100);
-/// The backoff after a failed snapshot transfer. It is long because each attempt sends much data, and the failure may persist.
-/// For example, a node whose committed entries contradict the leader's refuses every snapshot until an operator acts.
+/// The backoff after a failed snapshot transfer. It is long because each attempt sends much data,
+/// and the failure may persist. For example, a node whose committed entries contradict the leader's
+/// refuses every snapshot until an operator acts.
 const SNAPSHOT_BACKOFF: Duration = Duration::from_millis(500);
-/// For this long after a failed append or snapshot call, the peer is treated as not answering, even if it answers heartbeats:
-/// its `last_answered_at` is not updated. A successful retry ends this period early.
+/// For this long after a failed append or snapshot call, the peer is treated as not answering, even
+/// if it answers heartbeats: its `last_answered_at` is not updated. A successful retry ends this
+/// period early.
 const UNHEALTHY_PERIOD_AFTER_FAILED_REPLICATION: Duration = Duration::from_secs(3);
-/// If no member of the quorum has contacted this process yet, it does not act on a granted pre-vote, but waits this long and asks again.
-/// Such a process may be running on a copy of a live node's disk, so another voter should get the chance to be elected first.
+/// If no member of the quorum has contacted this process yet, it does not act on a granted
+/// pre-vote, but waits this long and asks again. Such a process may be running on a copy of a live
+/// node's disk, so another voter should get the chance to be elected first.
 const PRE_VOTE_RECHECK_DELAY: Duration = Duration::from_secs(2);
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 
@@ -64,7 +71,8 @@ pub(crate) struct Network {
     /// The interval between a leader's heartbeats.
     pub(crate) heartbeat: Duration,
     pub(crate) election_timer: ElectionTimer,
-    /// Whether this node is the leader and has paused its heartbeats so that another voter is elected.
+    /// Whether this node is the leader and has paused its heartbeats so that another voter is
+    /// elected.
     pub(crate) are_heartbeats_paused: Arc<AtomicBool>,
     /// openraft's metrics, which show whether a peer is a voter. Set once openraft has started.
     pub(crate) server: Arc<OnceLock<EngineWatchReceiver<ServerMetrics>>>,
@@ -73,15 +81,17 @@ pub(crate) struct Network {
 
 /// Tracks when each peer last answered.
 ///
-/// While sending entries or snapshots to a peer fails, its answers to heartbeats are ignored, because it cannot help to commit
-/// entries. Such failures occur if the peer's disk is full or hung, or if its log contradicts the leader's.
+/// While sending entries or snapshots to a peer fails, its answers to heartbeats are ignored,
+/// because it cannot help to commit entries. Such failures occur if the peer's disk is full or
+/// hung, or if its log contradicts the leader's.
 #[derive(Debug, Default)]
 pub(crate) struct PeerAnswerTracker(Mutex<BTreeMap<NodeId, PeerCallTimes>>);
 
 #[derive(Debug, Default)]
 struct PeerCallTimes {
     answered: Option<Instant>,
-    /// When the last append or snapshot call to this peer failed. `None` if that call succeeded or no such call has been made.
+    /// When the last append or snapshot call to this peer failed. `None` if that call succeeded or
+    /// no such call has been made.
     failed: Option<Instant>,
 }
 
@@ -167,7 +177,8 @@ impl Network {
 pub(crate) struct Connection {
     peer_client: Arc<PeerClient>,
     is_for_heartbeats: bool,
-    /// The tasks of the extra heartbeats, which are sent while openraft's own heartbeat is waiting for its response.
+    /// The tasks of the extra heartbeats, which are sent while openraft's own heartbeat is waiting
+    /// for its response.
     heartbeats: JoinSet<()>,
     /// The minimum backoff after a failure. It is longer for calls that are expensive to repeat.
     pause: Duration,
@@ -188,8 +199,9 @@ impl Connection {
                     && server.changed().await.is_ok()
                 {}
             };
-            // If the peer is an observer, delay the heartbeat, because observers need fewer of them. The delay ends early if the peer
-            // becomes a voter. No backlog builds up, because openraft merges the heartbeats that fall due in the meantime.
+            // If the peer is an observer, delay the heartbeat, because observers need fewer of
+            // them. The delay ends early if the peer becomes a voter. No backlog builds up, because
+            // openraft merges the heartbeats that fall due in the meantime.
             if timeout(OBSERVER_HEARTBEAT_INTERVAL, is_voter)
                 .await
                 .is_err()
@@ -204,7 +216,8 @@ impl Connection {
         }
     }
 
-    /// Sends a snapshot in pieces and returns the peer's current vote. Stops early if the peer's vote is higher than this leader's `vote`.
+    /// Sends a snapshot in pieces and returns the peer's current vote. Stops early if the peer's
+    /// vote is higher than this leader's `vote`.
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, CallError> {
         let mut rest = snapshot.snapshot.as_slice();
         let mut offset = 0;
@@ -218,7 +231,8 @@ impl Connection {
                 is_last: after.is_empty(),
             };
             let answer = self.peer_client.call(CallClass::Snapshot, call).await?;
-            // Any answer but `Snapshot` is an error, even `SnapshotMismatch`. openraft then resends the snapshot from the start.
+            // Any answer but `Snapshot` is an error, even `SnapshotMismatch`. openraft then resends
+            // the snapshot from the start.
             let Answer::Snapshot { vote: theirs } = answer else {
                 return Err(CallError::OtherAnswer);
             };
@@ -246,7 +260,8 @@ impl Connection {
         };
         match self.peer_client.call(CallClass::Consensus, call).await {
             Ok(Answer::PreVote { is_granted }) => Ok(is_granted),
-            // A peer on an older release cannot decode a pre-vote. Count the pre-vote as granted; the peer still decides in the real vote.
+            // A peer on an older release cannot decode a pre-vote. Count the pre-vote as granted;
+            // the peer still decides in the real vote.
             Err(CallError::Refused(Refusal::Malformed)) => Ok(true),
             Ok(_) => Err(CallError::OtherAnswer),
             Err(error) => Err(error),
@@ -287,8 +302,9 @@ impl RaftNetworkV2<Types> for Connection {
             (Answer::Append(AppendAnswer::HigherVote(vote)), _) => {
                 Ok(Err(AppendError::HigherVote(vote.into())))
             }
-            // Any other answer is invalid. That includes a conflict for a request without `prev_log_id`, where nothing can
-            // conflict. It also includes a partial success, which no release of this crate sends.
+            // Any other answer is invalid. That includes a conflict for a request without
+            // `prev_log_id`, where nothing can conflict. It also includes a partial success, which
+            // no release of this crate sends.
             _ => Err(CallError::OtherAnswer.into()),
         }
     }
@@ -315,9 +331,10 @@ impl RaftNetworkV2<Types> for Connection {
         rpc: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        // If no member has contacted this process yet, it may be running on a copy of a live node's disk. In that case, wait after a
-        // granted pre-vote and ask again, so that another voter can be elected first. A new quorum skips the delay, because none of its
-        // nodes has been contacted yet.
+        // If no member has contacted this process yet, it may be running on a copy of a live node's
+        // disk. In that case, wait after a granted pre-vote and ask again, so that another voter
+        // can be elected first. A new quorum skips the delay, because none of its nodes has been
+        // contacted yet.
         let has_had_leader = rpc.last_log_id.is_some_and(|id| id.index > 0);
         let may_be_clone = has_had_leader
             && !self
@@ -330,8 +347,9 @@ impl RaftNetworkV2<Types> for Connection {
             sleep(PRE_VOTE_RECHECK_DELAY).await;
             is_granted = self.request_pre_vote(&rpc).await?;
         }
-        // openraft's response type requires the peer's vote and last log id, but a pre-vote response on the wire has neither. Pass the
-        // lowest possible values, which have no effect on openraft.
+        // openraft's response type requires the peer's vote and last log id, but a pre-vote
+        // response on the wire has neither. Pass the lowest possible values, which have no effect
+        // on openraft.
         Ok(VoteResponse::new(
             Vote::new(0, NO_NODE_ID),
             None,
@@ -359,24 +377,26 @@ impl RaftNetworkV2<Types> for Connection {
             return Err(CallError::OtherAnswer.into());
         };
         let last = last.map(Into::into);
-        // If the peer refused its vote, adjust the election timeout according to whether the peer's log is ahead of this node's or behind
-        // it. Skip that if the peer already follows a leader (`is_committed`), because the refusal may then have nothing to do with the
-        // logs.
+        // If the peer refused its vote, adjust the election timeout according to whether the peer's
+        // log is ahead of this node's or behind it. Skip that if the peer already follows a leader
+        // (`is_committed`), because the refusal may then have nothing to do with the logs.
         if !is_granted && !vote.is_committed {
             election_timer.note_vote_refused(last.cmp(&rpc.last_log_id));
         }
         Ok(VoteResponse::new(Vote::from(vote), last, is_granted))
     }
 
-    /// Asks the chosen successor to start an election, after this leader has left the quorum. openraft calls this method for every voter,
-    /// but the method does nothing unless the peer is the successor.
+    /// Asks the chosen successor to start an election, after this leader has left the quorum.
+    /// openraft calls this method for every voter, but the method does nothing unless the peer is
+    /// the successor.
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types>,
         _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         if *request.to_node_id() == self.peer_client.peer.id {
-            // This peer is the chosen next leader, so ask it to start an election. If it declines, the voters hold an ordinary election.
+            // This peer is the chosen next leader, so ask it to start an election. If it declines,
+            // the voters hold an ordinary election.
             self.request_election(request.from_leader()).await?;
         }
         Ok(Ok(()))

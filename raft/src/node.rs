@@ -1,4 +1,5 @@
-//! The public handle of a Raft node. It connects openraft with the log, the state machine, the network and the election timer.
+//! The public handle of a Raft node. It connects openraft with the log, the state machine, the
+//! network and the election timer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -44,10 +45,12 @@ mod tests;
 /// The subdirectory that holds the log.
 pub(crate) const LOG_DIR: &str = "log";
 pub(crate) const SNAPSHOTS_DIR: &str = "snapshots";
-/// The maximum number of entries in one append request. [`LogStore`] separately limits the size of a request's entries in bytes.
+/// The maximum number of entries in one append request. [`LogStore`] separately limits the size of
+/// a request's entries in bytes.
 const ENTRIES_PER_APPEND_MAX: u64 = 300;
-/// How long `Raft::barrier` waits for a majority to confirm this node's leadership. The confirmation can take two round trips, because
-/// openraft sends a new heartbeat only after the previous heartbeat has been answered.
+/// How long `Raft::barrier` waits for a majority to confirm this node's leadership. The
+/// confirmation can take two round trips, because openraft sends a new heartbeat only after the
+/// previous heartbeat has been answered.
 const LEADERSHIP_CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A handle to a running node of a quorum. Clones refer to the same node.
@@ -68,9 +71,11 @@ pub(crate) struct RaftInner {
     pub(crate) log_diverged: LogDivergedFlag,
     snapshots: SnapshotStore,
     pub(crate) network: Network,
-    /// Each proposal in progress holds this lock in shared mode. A leadership transfer takes it exclusively.
+    /// Each proposal in progress holds this lock in shared mode. A leadership transfer takes it
+    /// exclusively.
     pub(crate) proposal_lock: tokio::sync::RwLock<()>,
-    /// A proposal holds this lock while it waits for a new leader to commit its first entry. The lock keeps waiting proposals in order.
+    /// A proposal holds this lock while it waits for a new leader to commit its first entry. The
+    /// lock keeps waiting proposals in order.
     proposal_order_lock: tokio::sync::Mutex<()>,
     progress: CatchUpTimes,
     applied: watch::Receiver<Option<LogIndex>>,
@@ -87,8 +92,8 @@ impl std::fmt::Debug for Raft {
 }
 
 impl Raft {
-    /// Whether `dir` holds a log. [`Raft::start`] creates a log if there is none, so a caller that expects an existing log must check
-    /// first.
+    /// Whether `dir` holds a log. [`Raft::start`] creates a log if there is none, so a caller that
+    /// expects an existing log must check first.
     ///
     /// # Errors
     ///
@@ -97,8 +102,8 @@ impl Raft {
         LogStore::exists_in(fs, &dir.join(LOG_DIR))
     }
 
-    /// Opens the log and the snapshots in `dir`, restores the state machine, and rejoins the quorum that is recorded there. Must be called
-    /// within a tokio runtime.
+    /// Opens the log and the snapshots in `dir`, restores the state machine, and rejoins the quorum
+    /// that is recorded there. Must be called within a tokio runtime.
     ///
     /// If this node is the only voter, it elects itself at once.
     ///
@@ -115,7 +120,8 @@ impl Raft {
         Self::start_boxed(config, fs, dir, transport, Box::new(machine)).await
     }
 
-    /// Boxes the future of `open_and_start`. Otherwise every crate that awaits `start` would compile openraft's generic code again.
+    /// Boxes the future of `open_and_start`. Otherwise every crate that awaits `start` would
+    /// compile openraft's generic code again.
     fn start_boxed(
         config: RaftConfig,
         fs: Arc<dyn Fs>,
@@ -226,7 +232,8 @@ impl Raft {
         })
     }
 
-    /// Whether this node has any Raft state: either `initialize` was called on this node, or it has stored another node's vote or entries.
+    /// Whether this node has any Raft state: either `initialize` was called on this node, or it has
+    /// stored another node's vote or entries.
     ///
     /// # Errors
     ///
@@ -243,7 +250,8 @@ impl Raft {
     ///
     /// # Errors
     ///
-    /// The node is already initialized or has stopped, or `members` does not include this node with its directory id.
+    /// The node is already initialized or has stopped, or `members` does not include this node with
+    /// its directory id.
     pub async fn initialize(
         &self,
         members: BTreeMap<NodeId, Member>,
@@ -270,13 +278,14 @@ impl Raft {
         usize::try_from(self.inner.config.command_size_max).unwrap_or(usize::MAX)
     }
 
-    /// Replicates `command`, waits until this node has applied it, and returns the state machine's response. Concurrent proposals are
-    /// appended in the order in which they were started.
+    /// Replicates `command`, waits until this node has applied it, and returns the state machine's
+    /// response. Concurrent proposals are appended in the order in which they were started.
     ///
     /// # Errors
     ///
-    /// See [`ProposeError`]. The command may still be applied after `OutcomeUnknown`, or after `Stopped` if the node stopped during the
-    /// call. All other errors mean that the command was not accepted.
+    /// See [`ProposeError`]. The command may still be applied after `OutcomeUnknown`, or after
+    /// `Stopped` if the node stopped during the call. All other errors mean that the command was
+    /// not accepted.
     pub async fn propose(&self, command: Vec<u8>) -> Result<Applied, ProposeError> {
         let inner = &*self.inner;
         inner.check_running()?;
@@ -309,14 +318,16 @@ impl Raft {
                     leader: forward.leader_id,
                 })
             }
-            // This node has discarded the entry. The outcome is still unknown, because a node with a copy may be elected and commit it.
+            // This node has discarded the entry. The outcome is still unknown, because a node with
+            // a copy may be elected and commit it.
             Err(RaftError::APIError(_)) => Err(ProposeError::OutcomeUnknown),
             Err(RaftError::Fatal(error)) => Err(ProposeError::Stopped(fatal_error(error))),
         }
     }
 
-    /// Waits until a majority has confirmed that this node is the leader, and this node has applied every command that was committed
-    /// before the call (invariant Q3). A subsequent read of the state machine is linearizable.
+    /// Waits until a majority has confirmed that this node is the leader, and this node has applied
+    /// every command that was committed before the call (invariant Q3). A subsequent read of the
+    /// state machine is linearizable.
     ///
     /// # Errors
     ///
@@ -330,8 +341,8 @@ impl Raft {
         if leader != Some(inner.config.node) {
             return Err(BarrierError::NotLeader { leader });
         }
-        // Fail if this leader has paused its heartbeats to let another voter lead. The leadership check below sends heartbeats, which
-        // would defeat the pause.
+        // Fail if this leader has paused its heartbeats to let another voter lead. The leadership
+        // check below sends heartbeats, which would defeat the pause.
         if inner
             .elections
             .are_heartbeats_paused
@@ -373,12 +384,14 @@ impl Raft {
         self.inner.config.node
     }
 
-    /// Returns the current leader, if known. This is cheaper than [`Raft::metrics`], which copies the whole membership.
+    /// Returns the current leader, if known. This is cheaper than [`Raft::metrics`], which copies
+    /// the whole membership.
     pub fn leader(&self) -> Option<NodeId> {
         self.inner.current_term_and_leader().1
     }
 
-    /// The time since this process last received a Raft RPC from a leader, or `None` if it has received none yet.
+    /// The time since this process last received a Raft RPC from a leader, or `None` if it has
+    /// received none yet.
     pub fn since_leader(&self) -> Option<Duration> {
         self.inner
             .elections
@@ -387,8 +400,9 @@ impl Raft {
             .map(|at| at.elapsed())
     }
 
-    /// Records that another member of the quorum has contacted this process by other means than a Raft call. A process that no member has
-    /// contacted yet might be running on a copy of a live node's disk, so it waits longer before it starts an election.
+    /// Records that another member of the quorum has contacted this process by other means than a
+    /// Raft call. A process that no member has contacted yet might be running on a copy of a live
+    /// node's disk, so it waits longer before it starts an election.
     pub fn note_reached(&self) {
         self.inner.elections.election_timer.record_rpc_from_member();
     }
@@ -398,7 +412,8 @@ impl Raft {
         self.inner.log.write_timer().current_write_age()
     }
 
-    /// Whether this node refuses the leader's entries and snapshots because they contradict its own committed entries.
+    /// Whether this node refuses the leader's entries and snapshots because they contradict its own
+    /// committed entries.
     pub fn is_forked(&self) -> bool {
         self.inner.log_diverged.is_set()
     }
@@ -408,7 +423,8 @@ impl Raft {
         self.inner.log.write_timer().shortest_recent_write()
     }
 
-    /// Waits until the index of the current membership entry differs from `at`. Returns `false` if the node has stopped.
+    /// Waits until the index of the current membership entry differs from `at`. Returns `false` if
+    /// the node has stopped.
     pub async fn membership_after(&self, at: Option<LogIndex>) -> bool {
         let mut metrics = self.inner.engine.server_metrics();
         let changed = metrics
@@ -458,7 +474,8 @@ impl Raft {
         }
     }
 
-    /// Adds a node as an observer, and returns the index of the membership entry. This does not wait for the node to catch up.
+    /// Adds a node as an observer, and returns the index of the membership entry. This does not
+    /// wait for the node to catch up.
     ///
     /// # Errors
     ///
@@ -496,8 +513,8 @@ impl Raft {
             .await
     }
 
-    /// Replaces the set of voters. Each of these nodes must already be a voter or an observer. Former voters that are not in the set leave
-    /// the quorum.
+    /// Replaces the set of voters. Each of these nodes must already be a voter or an observer.
+    /// Former voters that are not in the set leave the quorum.
     ///
     /// # Errors
     ///
@@ -521,14 +538,15 @@ impl Raft {
             .await
     }
 
-    /// Sets whether this node is about to leave the quorum. A leaving leader pauses its heartbeats to let another voter be elected, and a
-    /// leaving follower delays its own candidacy.
+    /// Sets whether this node is about to leave the quorum. A leaving leader pauses its heartbeats
+    /// to let another voter be elected, and a leaving follower delays its own candidacy.
     pub fn set_leaving(&self, is_leaving: bool) {
         let elections = &self.inner.elections;
         elections.is_leaving.store(is_leaving, Ordering::Relaxed);
     }
 
-    /// Carries out a change that [`members::next_change`](crate::members::next_change) has returned.
+    /// Carries out a change that [`members::next_change`](crate::members::next_change) has
+    /// returned.
     ///
     /// # Errors
     ///
@@ -546,7 +564,8 @@ impl Raft {
         }
     }
 
-    /// Proposes a membership change. With `keeps_observers`, removed voters become observers instead of leaving the quorum.
+    /// Proposes a membership change. With `keeps_observers`, removed voters become observers
+    /// instead of leaving the quorum.
     async fn propose_membership(
         &self,
         change: ChangeMembers<NodeId, Member>,
@@ -571,11 +590,13 @@ impl Raft {
                             node: missing.node_id,
                         }
                     }
-                    // Of openraft's remaining errors, only "change in progress" can occur with the features that this crate uses.
+                    // Of openraft's remaining errors, only "change in progress" can occur with the
+                    // features that this crate uses.
                     _ => MembershipError::InProgress,
                 })
             }
-            // The outcome is unknown, because a change of the voters takes two entries (joint consensus) and the first may be committed.
+            // The outcome is unknown, because a change of the voters takes two entries (joint
+            // consensus) and the first may be committed.
             Err(RaftError::APIError(_)) => Err(MembershipError::OutcomeUnknown),
             Err(RaftError::Fatal(error)) => Err(MembershipError::Stopped(fatal_error(error))),
         }
@@ -595,8 +616,9 @@ impl Raft {
             .map_err(fatal_error)
     }
 
-    /// Requests a purge of the entries up to and including `upto`. Entries after the latest snapshot are not purged. The purge may be
-    /// delayed while the entries are being sent to a follower. [`Metrics::purged`] shows the progress.
+    /// Requests a purge of the entries up to and including `upto`. Entries after the latest
+    /// snapshot are not purged. The purge may be delayed while the entries are being sent to a
+    /// follower. [`Metrics::purged`] shows the progress.
     ///
     /// # Errors
     ///
@@ -606,8 +628,8 @@ impl Raft {
         trigger.purge_log(upto.0).await.map_err(fatal_error)
     }
 
-    /// Waits for a fatal error, after which the process must exit. This never returns while the node is healthy, and [`Raft::shutdown`]
-    /// does not make it return.
+    /// Waits for a fatal error, after which the process must exit. This never returns while the
+    /// node is healthy, and [`Raft::shutdown`] does not make it return.
     pub async fn fatal(&self) -> Fatal {
         let mut watched = self.inner.fatal.clone();
         loop {
@@ -621,8 +643,9 @@ impl Raft {
         }
     }
 
-    /// Stops the node and flushes its log. Afterwards the node no longer writes to its directory. Later proposals fail, though not always
-    /// with `Stopped`: a follower, for example, still returns `NotLeader`.
+    /// Stops the node and flushes its log. Afterwards the node no longer writes to its directory.
+    /// Later proposals fail, though not always with `Stopped`: a follower, for example, still
+    /// returns `NotLeader`.
     pub async fn shutdown(&self) {
         self.inner.snapshots.stop_waiting_for_space();
         self.inner.log.stop_waiting_for_space();
@@ -630,7 +653,8 @@ impl Raft {
             tracing::warn!(%error, "the consensus engine did not stop cleanly");
         }
         self.inner.snapshots.close().await;
-        // Ignore a failed flush. The log reports its own failures, and all acknowledged writes are durable without this flush.
+        // Ignore a failed flush. The log reports its own failures, and all acknowledged writes are
+        // durable without this flush.
         let _ = self.inner.log.flush().await;
     }
 }
@@ -648,8 +672,9 @@ impl RaftInner {
         }
     }
 
-    /// Returns the current term and leader. The leader is `None` if there is none or it has timed out. It is also `None` while a write
-    /// waits for disk space, because this node then refuses all calls and would not learn of a new leader.
+    /// Returns the current term and leader. The leader is `None` if there is none or it has timed
+    /// out. It is also `None` while a write waits for disk space, because this node then refuses
+    /// all calls and would not learn of a new leader.
     fn current_term_and_leader(&self) -> (Term, Option<NodeId>) {
         let is_blocked = *self.log.watch_write_blocked().borrow();
         let named = leadership_from_metrics(&self.engine.server_metrics().borrow_watched());
@@ -659,8 +684,9 @@ impl RaftInner {
         (named.term, leader)
     }
 
-    /// Waits until this leader has committed an entry of its own term, because openraft refuses changes until then. Returns the term. If
-    /// this node is not the leader, the error holds the current leader, if known.
+    /// Waits until this leader has committed an entry of its own term, because openraft refuses
+    /// changes until then. Returns the term. If this node is not the leader, the error holds the
+    /// current leader, if known.
     async fn wait_for_commit_in_own_term(&self) -> Result<Term, Option<NodeId>> {
         let _turn = self.proposal_order_lock.lock().await;
         let (term, leader) = self.current_term_and_leader();
@@ -676,15 +702,16 @@ impl RaftInner {
             tokio::select! {
                 biased;
                 () = self.wait_for_leadership_loss(term) => return Err(None),
-                // `changed` fails if openraft has stopped. That can be ignored, because the branch above then ends the loop.
+                // `changed` fails if openraft has stopped. That can be ignored, because the branch
+                // above then ends the loop.
                 _ = metrics.changed() => {}
             }
         }
         Ok(term)
     }
 
-    /// Waits until this node is no longer the leader of `term`. Also returns when a write blocks on a full disk, because the node then
-    /// refuses all calls and would not notice a new leader.
+    /// Waits until this node is no longer the leader of `term`. Also returns when a write blocks on
+    /// a full disk, because the node then refuses all calls and would not notice a new leader.
     async fn wait_for_leadership_loss(&self, term: Term) {
         let mut metrics = self.engine.server_metrics();
         let leader = Some(self.config.node);
@@ -692,7 +719,8 @@ impl RaftInner {
             metrics.wait_until(|now| leadership_from_metrics(now) != Leadership { term, leader });
         let mut blocked = self.log.watch_write_blocked();
         tokio::select! {
-            // `lost` also completes, with an error, if openraft has stopped. That ends the leadership too.
+            // `lost` also completes, with an error, if openraft has stopped. That ends the
+            // leadership too.
             _ = lost => {}
             _ = blocked.wait_for(|is_blocked| *is_blocked) => {}
         }
@@ -707,7 +735,8 @@ fn leadership_from_metrics(server: &ServerMetrics) -> Leadership {
     } = server.vote;
     let leader = leader_id.voted_for;
     let is_current = committed && server.current_leader == Some(leader);
-    // Report no leader if this node has stepped down, for example after leaving the quorum, even though its vote still names it as leader.
+    // Report no leader if this node has stepped down, for example after leaving the quorum, even
+    // though its vote still names it as leader.
     let has_resigned =
         leader == server.id && matches!(server.state, ServerState::Learner | ServerState::Follower);
     Leadership {
@@ -716,8 +745,8 @@ fn leadership_from_metrics(server: &ServerMetrics) -> Leadership {
     }
 }
 
-/// Returns `named`, the leader according to openraft. Returns `None` instead if the leader is another node and has been silent for an
-/// election timeout (`is_lost`).
+/// Returns `named`, the leader according to openraft. Returns `None` instead if the leader is
+/// another node and has been silent for an election timeout (`is_lost`).
 fn leader_unless_timed_out(me: NodeId, named: Option<NodeId>, is_lost: bool) -> Option<NodeId> {
     named.filter(|leader| *leader == me || !is_lost)
 }
@@ -738,7 +767,8 @@ fn openraft_config(config: &RaftConfig) -> Result<Config, StartError> {
         election_timeout_min: millis(config.timing.lease),
         election_timeout_max: millis(OPENRAFT_LEADER_LEASE),
         removed_leader_step_down: StepDownPolicy::After(millis(config.timing.heartbeat)),
-        // Let a follower's log shrink, as it does after a restore from a backup. The leader then resends the missing entries.
+        // Let a follower's log shrink, as it does after a restore from a backup. The leader then
+        // resends the missing entries.
         allow_log_reversion: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_every.max(1)),
         max_in_snapshot_log_to_keep: config.entries_kept,
@@ -750,10 +780,12 @@ fn openraft_config(config: &RaftConfig) -> Result<Config, StartError> {
         .map_err(|_| StartError::Config("a lease must be longer than a heartbeat"))
 }
 
-/// Takes a snapshot each time `due` signals that enough bytes have been applied. This limits the log's size in bytes, which openraft's
-/// own snapshot policy cannot do, because it only counts entries.
+/// Takes a snapshot each time `due` signals that enough bytes have been applied. This limits the
+/// log's size in bytes, which openraft's own snapshot policy cannot do, because it only counts
+/// entries.
 ///
-/// The log is purged only up to the previous snapshot, so that slightly lagging followers can still catch up from the log.
+/// The log is purged only up to the previous snapshot, so that slightly lagging followers can still
+/// catch up from the log.
 async fn take_snapshots_when_due(engine: Engine, mut due: watch::Receiver<()>) {
     while due.changed().await.is_ok() {
         let previous = engine.metrics().borrow_watched().snapshot;
@@ -765,7 +797,8 @@ async fn take_snapshots_when_due(engine: Engine, mut due: watch::Receiver<()>) {
     }
 }
 
-/// Spawns a task that publishes leadership changes, and the first fatal error of openraft or of the log.
+/// Spawns a task that publishes leadership changes, and the first fatal error of openraft or of the
+/// log.
 fn spawn_status_publisher(
     engine: &Engine,
     log: &LogStore,
@@ -774,7 +807,8 @@ fn spawn_status_publisher(
     let (leadership, leadership_watch) = watch::channel(Leadership::default());
     let (fatal_sender, fatal_watch) = watch::channel(None);
     let metrics = engine.metrics();
-    // Watch `server_metrics` for changes. Watching the full `metrics` would wake this task at every heartbeat of a leader.
+    // Watch `server_metrics` for changes. Watching the full `metrics` would wake this task at every
+    // heartbeat of a leader.
     let mut server = engine.server_metrics();
     let node = server.borrow_watched().id;
     let mut log_failure = log.watch_failure();
@@ -783,7 +817,8 @@ fn spawn_status_publisher(
     tokio::spawn(async move {
         let mut has_ended = false;
         loop {
-            // Report no leader while a write waits for disk space. The node then refuses all calls, so it would not learn of a new leader.
+            // Report no leader while a write waits for disk space. The node then refuses all calls,
+            // so it would not learn of a new leader.
             let is_blocked = *blocked.borrow_and_update();
             let is_lost = *leader_lost.borrow_and_update();
             let stopped = metrics.borrow_watched().running_state.clone().err();
@@ -791,8 +826,9 @@ fn spawn_status_publisher(
             now.leader = leader_unless_timed_out(node, now.leader, is_lost).filter(|_| !is_blocked);
             leadership.send_if_modified(|current| std::mem::replace(current, now) != now);
             let log_failed = log_failure.borrow_and_update().clone();
-            // `Stopped` is expected during a shutdown, and is ignored then. At any other time it is fatal, because openraft also reports
-            // `Stopped` when the state machine's task has failed.
+            // `Stopped` is expected during a shutdown, and is ignored then. At any other time it is
+            // fatal, because openraft also reports `Stopped` when the state machine's task has
+            // failed.
             let stopped =
                 stopped.filter(|error| *error != FatalEngineError::Stopped || !log.is_closing());
             if let Some(reason) = log_failed.or_else(|| stopped.map(fatal_error)) {
@@ -803,7 +839,8 @@ fn spawn_status_publisher(
                 return;
             }
             tokio::select! {
-                // openraft publishes its fatal error just before it closes this channel. Run the loop once more to read that error.
+                // openraft publishes its fatal error just before it closes this channel. Run the
+                // loop once more to read that error.
                 changed = server.changed() => has_ended = changed.is_err(),
                 changed = log_failure.changed() => if changed.is_err() { return },
                 changed = blocked.changed() => if changed.is_err() { return },

@@ -9,17 +9,19 @@ use std::time::Duration;
 
 use crate::types::{LogIndex, Peer};
 
-/// The state to which committed commands are applied. Calls come one at a time and in log order (invariant Q1), but not always on the same
-/// thread.
+/// The state to which committed commands are applied. Calls come one at a time and in log order
+/// (invariant Q1), but not always on the same thread.
 pub trait StateMachine: Send + 'static {
-    /// Applies the command at `index` and returns the response for the proposer. This cannot fail. Even an invalid command must produce a
-    /// response, which must be the same on every node.
+    /// Applies the command at `index` and returns the response for the proposer. This cannot fail.
+    /// Even an invalid command must produce a response, which must be the same on every node.
     fn apply(&mut self, index: LogIndex, command: &[u8]) -> Vec<u8>;
 
-    /// Serializes the whole state for [`StateMachine::restore`]. Equal states must produce equal bytes.
+    /// Serializes the whole state for [`StateMachine::restore`]. Equal states must produce equal
+    /// bytes.
     fn snapshot(&self) -> Vec<u8>;
 
-    /// Replaces the whole state with `snapshot`, which includes the entries up to and including `index`.
+    /// Replaces the whole state with `snapshot`, which includes the entries up to and including
+    /// `index`.
     ///
     /// # Errors
     ///
@@ -56,10 +58,12 @@ pub enum TransportError {
 pub type CallFuture<'a> =
     Pin<Box<dyn Future<Output = Result<Vec<u8>, TransportError>> + Send + 'a>>;
 
-/// Delivers a request to a peer's [`Raft::handle`](crate::Raft::handle), and returns the peer's response.
+/// Delivers a request to a peer's [`Raft::handle`](crate::Raft::handle), and returns the peer's
+/// response.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends `request` to `peer` and returns the response. The caller drops the future when `timeout` expires, so the transport need not
-    /// enforce the timeout. The transport may still use it to cancel background work for the call.
+    /// Sends `request` to `peer` and returns the response. The caller drops the future when
+    /// `timeout` expires, so the transport need not enforce the timeout. The transport may still
+    /// use it to cancel background work for the call.
     fn call<'a>(
         &'a self,
         peer: &'a Peer,

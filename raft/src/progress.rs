@@ -1,4 +1,5 @@
-//! Tracks each member's replication progress and the time when it was last caught up, for `DescribeQuorum`.
+//! Tracks each member's replication progress and the time when it was last caught up, for
+//! `DescribeQuorum`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use crate::types::{LogIndex, NodeId};
 pub(crate) struct CatchUpTimes(Arc<Mutex<BTreeMap<NodeId, Instant>>>);
 
 impl CatchUpTimes {
-    /// Spawns a task that records when each member is caught up, and warns if a member loses entries. The task ends when openraft stops.
+    /// Spawns a task that records when each member is caught up, and warns if a member loses
+    /// entries. The task ends when openraft stops.
     pub(crate) fn start_tracking(engine: &Engine) -> Self {
         let progress = Self::default();
         let noted = progress.clone();
@@ -41,7 +43,8 @@ impl CatchUpTimes {
     fn update_catch_up_times(&self, metrics: &EngineMetrics) {
         let mut caught_up = self.0.lock();
         let Some(replication) = &metrics.replication else {
-            // This node is not the leader. Forget the catch-up times, which would be stale if the node became the leader again.
+            // This node is not the leader. Forget the catch-up times, which would be stale if the
+            // node became the leader again.
             caught_up.clear();
             return;
         };
@@ -67,8 +70,9 @@ impl CatchUpTimes {
             } else {
                 peer_answers.last_answered_at(*node)
             };
-            // Find the time at which the member was last caught up. If it has the whole log now, use the time of its last response. The
-            // time in `caught_up` could be outdated, because it advances only when openraft's metrics change.
+            // Find the time at which the member was last caught up. If it has the whole log now,
+            // use the time of its last response. The time in `caught_up` could be outdated, because
+            // it advances only when openraft's metrics change.
             let has_all = matching >= metrics.last_log_index;
             let seen = if has_all {
                 answered
@@ -86,8 +90,9 @@ impl CatchUpTimes {
     }
 }
 
-/// Remembers which members have acknowledged entries to this leader in the current term. If openraft later reports no progress at all
-/// for one of these members, that member has lost entries.
+/// Remembers which members have acknowledged entries to this leader in the current term. If
+/// openraft later reports no progress at all for one of these members, that member has lost
+/// entries.
 #[derive(Default)]
 struct LogLossDetector {
     vote: Option<Vote>,

@@ -1,9 +1,11 @@
-//! Recovers a quorum that has lost its majority, by reading a stopped node's files and creating a new quorum from them.
+//! Recovers a quorum that has lost its majority, by reading a stopped node's files and creating a
+//! new quorum from them.
 //!
-//! - The recovered state consists of the node's snapshot and the intact log entries that are proven to follow it. An entry is
-//!   included even if this node did not know it to be committed, because the lost leader may have committed and acknowledged it.
-//! - The recovered state is first written as a new snapshot with the highest index. After a crash during the recovery,
-//!   [`Remains::read`] therefore finds either the old state or the new one.
+//! - The recovered state consists of the node's snapshot and the intact log entries that are proven
+//!   to follow it. An entry is included even if this node did not know it to be committed, because
+//!   the lost leader may have committed and acknowledged it.
+//! - The recovered state is first written as a new snapshot with the highest index. After a crash
+//!   during the recovery, [`Remains::read`] therefore finds either the old state or the new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,13 +24,15 @@ use crate::repair;
 use crate::snapshot::{self, io_error};
 use crate::types::{LogIndex, Member, NodeId, Term};
 
-/// A recovered quorum starts this many terms above the last term that this node saw, because the lost voters may have reached later terms.
+/// A recovered quorum starts this many terms above the last term that this node saw, because the
+/// lost voters may have reached later terms.
 const RECOVERY_TERM_INCREMENT: u64 = 1_000_000;
 
 /// The state of a quorum, as far as it can be read from the files of a stopped node.
 #[derive(Debug)]
 pub struct Remains {
-    /// The last entry in the recovered state. When several nodes survive, the node with the greatest value has the newest state.
+    /// The last entry in the recovered state. When several nodes survive, the node with the
+    /// greatest value has the newest state.
     pub last: Option<(Term, LogIndex)>,
     /// How many entries after `last` are known to be lost to damage. It is 0 if `damage` is empty.
     pub lost_count: u64,
@@ -38,13 +42,15 @@ pub struct Remains {
     pub voters: BTreeSet<NodeId>,
     /// The damage that would prevent a node from starting with these files.
     pub damage: Vec<StartError>,
-    /// The index after the last entry that is known to have existed in the log or in a snapshot, even if that entry is now damaged.
+    /// The index after the last entry that is known to have existed in the log or in a snapshot,
+    /// even if that entry is now damaged.
     end: u64,
     log: IntactFrames,
 }
 
 impl Remains {
-    /// Restores the snapshot in `dir` into the empty `machine`, and applies the intact entries that follow the snapshot. Changes no file.
+    /// Restores the snapshot in `dir` into the empty `machine`, and applies the intact entries that
+    /// follow the snapshot. Changes no file.
     ///
     /// # Errors
     ///
@@ -99,7 +105,8 @@ impl Remains {
         let members = membership.nodes().map(|(id, it)| (*id, it.clone()));
         Ok(Self {
             last: last.map(|id| (Term(id.term), LogIndex(id.index))),
-            // In an undamaged log, entries after a gap belong to a torn write, so they do not count as lost.
+            // In an undamaged log, entries after a gap belong to a torn write, so they do not count
+            // as lost.
             lost_count: if damage.is_empty() {
                 0
             } else {
@@ -113,11 +120,12 @@ impl Remains {
         })
     }
 
-    /// Creates a new quorum in `dir`, with `node` as its only voter and `state` as its first snapshot. Renames the old log segments and
-    /// snapshots to `NAME.aside`. Returns the term and the index of the new snapshot.
+    /// Creates a new quorum in `dir`, with `node` as its only voter and `state` as its first
+    /// snapshot. Renames the old log segments and snapshots to `NAME.aside`. Returns the term and
+    /// the index of the new snapshot.
     ///
-    /// The caller must first store a new [`ClusterId`](crate::ClusterId) for the node durably. The node must not start until this method
-    /// has succeeded.
+    /// The caller must first store a new [`ClusterId`](crate::ClusterId) for the node durably. The
+    /// node must not start until this method has succeeded.
     ///
     /// # Errors
     ///
@@ -184,11 +192,12 @@ fn restore_newest_snapshot(
     Ok(Some(meta))
 }
 
-/// Truncates `history` at the index of `entry`. Then appends `entry`, provided that it has the next index and its term does not decrease.
-/// `base` is the id of the entry that precedes `history`.
+/// Truncates `history` at the index of `entry`. Then appends `entry`, provided that it has the next
+/// index and its term does not decrease. `base` is the id of the entry that precedes `history`.
 ///
-/// `is_after_loss` means that the part of the log just before `entry` may be lost. `entry` is then appended only if it has the same term
-/// as the last entry of `history`. With a different term, a new leader might have replaced that last entry in the lost part.
+/// `is_after_loss` means that the part of the log just before `entry` may be lost. `entry` is then
+/// appended only if it has the same term as the last entry of `history`. With a different term, a
+/// new leader might have replaced that last entry in the lost part.
 fn extend_history(
     history: &mut Vec<EntryRecord>,
     base: Option<LogIdRecord>,

@@ -1,4 +1,5 @@
-//! Checks the files of a stopped node. Damaged files can be rebuilt, or renamed to `NAME.aside` so that the node starts empty.
+//! Checks the files of a stopped node. Damaged files can be rebuilt, or renamed to `NAME.aside` so
+//! that the node starts empty.
 
 use std::io;
 use std::path::Path;
@@ -11,8 +12,9 @@ use crate::node::{LOG_DIR, Raft, SNAPSHOTS_DIR};
 use crate::snapshot::{self, CurrentSnapshot};
 use crate::types::NodeId;
 
-/// Checks the log and the snapshot in `dir` without changing them. Returns the problems that would make [`Raft::start`] fail: at most one
-/// for the log and one for the snapshot. Neither a missing directory nor an incomplete last write counts as a problem.
+/// Checks the log and the snapshot in `dir` without changing them. Returns the problems that would
+/// make [`Raft::start`] fail: at most one for the log and one for the snapshot. Neither a missing
+/// directory nor an incomplete last write counts as a problem.
 pub fn verify(fs: &dyn Fs, dir: &Path) -> Vec<StartError> {
     let purged = log::verify(fs, &dir.join(LOG_DIR));
     match (purged, snapshot::read_newest(fs, &dir.join(SNAPSHOTS_DIR))) {
@@ -44,8 +46,9 @@ pub(crate) fn check_snapshot_includes_purged_entries(
 }
 
 impl Raft {
-    /// Rebuilds the log in `dir` from its intact parts, and renames the old segments and any damaged snapshot to `NAME.aside`. Returns
-    /// `false` and changes nothing if an entry may be lost, or if `node` is not the quorum's only member.
+    /// Rebuilds the log in `dir` from its intact parts, and renames the old segments and any
+    /// damaged snapshot to `NAME.aside`. Returns `false` and changes nothing if an entry may be
+    /// lost, or if `node` is not the quorum's only member.
     ///
     /// # Errors
     ///
@@ -65,8 +68,9 @@ impl Raft {
         Ok(true)
     }
 
-    /// Renames the log and the snapshot in `dir` to names that end in `.aside`, so that the node starts empty. The node forgets
-    /// its votes and acknowledgements, so the caller must first give it a new [`DirectoryId`](crate::DirectoryId), durably.
+    /// Renames the log and the snapshot in `dir` to names that end in `.aside`, so that the node
+    /// starts empty. The node forgets its votes and acknowledgements, so the caller must first give
+    /// it a new [`DirectoryId`](crate::DirectoryId), durably.
     ///
     /// # Errors
     ///

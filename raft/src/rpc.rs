@@ -1,7 +1,7 @@
 //! The wire format of Raft calls. Each message is an rkyv archive in a checksummed frame.
 //!
-//! Every request and response carries the cluster id, and the node and directory ids of its sender and its recipient.
-//! docs/formats/raft-rpc.md describes the layout.
+//! Every request and response carries the cluster id, and the node and directory ids of its sender
+//! and its recipient. docs/formats/raft-rpc.md describes the layout.
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -53,9 +53,11 @@ pub(crate) enum Call {
         data: Vec<u8>,
         is_last: bool,
     },
-    /// The leader, identified by `vote`, asks the recipient to start an election. Older releases refuse this call as malformed.
+    /// The leader, identified by `vote`, asks the recipient to start an election. Older releases
+    /// refuse this call as malformed.
     Stand { vote: VoteRecord },
-    /// Asks whether the recipient would grant `vote`, without changing its vote or term. Older releases refuse this call as malformed.
+    /// Asks whether the recipient would grant `vote`, without changing its vote or term. Older
+    /// releases refuse this call as malformed.
     PreVote {
         vote: VoteRecord,
         last: Option<LogIdRecord>,
@@ -81,7 +83,8 @@ pub(crate) enum Answer {
     Snapshot {
         vote: VoteRecord,
     },
-    /// The snapshot piece would leave a gap after the bytes received so far. Both fields hold a snapshot id and a byte offset.
+    /// The snapshot piece would leave a gap after the bytes received so far. Both fields hold a
+    /// snapshot id and a byte offset.
     SnapshotMismatch {
         expected: (String, u64),
         found: (String, u64),
@@ -115,13 +118,14 @@ impl Call {
 }
 
 impl VoteRecord {
-    /// Whether the vote is valid: a committed vote must name a leader, and the term must be at most `u64::MAX / 2`. The term is limited
-    /// because openraft panics if a term overflows.
+    /// Whether the vote is valid: a committed vote must name a leader, and the term must be at most
+    /// `u64::MAX / 2`. The term is limited because openraft panics if a term overflows.
     pub(crate) fn is_well_formed(self) -> bool {
         self.term <= u64::MAX / 2 && (self.voted_for.is_some() || !self.is_committed)
     }
 
-    /// Whether the two votes name different leaders for the same term. This can happen if voters were restored from backups.
+    /// Whether the two votes name different leaders for the same term. This can happen if voters
+    /// were restored from backups.
     pub(crate) fn has_different_leader_for_same_term(self, other: Self) -> bool {
         self.is_committed && other.is_committed && self.term == other.term && self != other
     }

@@ -1,10 +1,12 @@
-//! Stores snapshots. Each snapshot is one file, which is written under a temporary name, synced and renamed. The newest snapshot is also
-//! kept in memory.
+//! Stores snapshots. Each snapshot is one file, which is written under a temporary name, synced and
+//! renamed. The newest snapshot is also kept in memory.
 //!
-//! A file under its final name is complete and never changes. If the newest file is invalid, it is therefore damaged rather than
-//! half-written, and startup fails. A running node sends snapshots from memory, so later damage to the file cannot spread to other nodes.
+//! A file under its final name is complete and never changes. If the newest file is invalid, it is
+//! therefore damaged rather than half-written, and startup fails. A running node sends snapshots
+//! from memory, so later damage to the file cannot spread to other nodes.
 //!
-//! On a full disk, saving waits for space instead of failing, because openraft stops the node on any storage error.
+//! On a full disk, saving waits for space instead of failing, because openraft stops the node on
+//! any storage error.
 
 mod format;
 #[cfg(test)]
@@ -33,7 +35,8 @@ const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) use format::{DecodeError, decode, encode};
 
-/// A handle to the snapshot directory, in which only the newest snapshot is used. Clones share the same state.
+/// A handle to the snapshot directory, in which only the newest snapshot is used. Clones share the
+/// same state.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotStore(Arc<SnapshotStoreState>);
 
@@ -42,8 +45,8 @@ struct SnapshotStoreState {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     io: IoMode,
-    /// Held while a file is written, so that there is only one writer. Production code never takes this lock on the async runtime, where
-    /// waiting for the disk would stop the heartbeats.
+    /// Held while a file is written, so that there is only one writer. Production code never takes
+    /// this lock on the async runtime, where waiting for the disk would stop the heartbeats.
     writing: Mutex<WriterState>,
     /// The newest durable snapshot. This lock is never held during I/O, so async code may take it.
     current: Mutex<Option<CurrentSnapshot>>,
@@ -56,12 +59,14 @@ struct SnapshotStoreState {
 
 #[derive(Debug, Default)]
 struct WriterState {
-    /// Set at shutdown to forbid further writes, because a restarted node may already be using the directory.
+    /// Set at shutdown to forbid further writes, because a restarted node may already be using the
+    /// directory.
     is_closed: bool,
 }
 
-/// The index of the last entry in the newest durable snapshot, and whether saving a snapshot has failed.
-/// The log watches this value, because it may purge entries only once they are in a durable snapshot.
+/// The index of the last entry in the newest durable snapshot, and whether saving a snapshot has
+/// failed. The log watches this value, because it may purge entries only once they are in a durable
+/// snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DurableSnapshotStatus {
     pub(crate) last: Option<u64>,
@@ -83,7 +88,8 @@ impl CurrentSnapshot {
     }
 }
 
-/// Lists the snapshot files in `dir`, oldest first. Each name starts with a zero-padded log index, so the names sort by age.
+/// Lists the snapshot files in `dir`, oldest first. Each name starts with a zero-padded log index,
+/// so the names sort by age.
 pub(crate) fn list_file_names(fs: &dyn Fs, dir: &Path) -> io::Result<Vec<String>> {
     let mut names = fs::list_or_empty(fs, dir)?;
     names.retain(|name| name.ends_with(FILE_SUFFIX));
@@ -135,7 +141,8 @@ pub(crate) fn write_file_durably(
     let path = dir.join(format!("{index:020}{FILE_SUFFIX}"));
     let unfinished = dir.join(TEMP_FILE_NAME);
     if let Err(error) = write_and_sync(fs, &unfinished, &encode(meta, state)) {
-        // Free the space in case the disk is full. If the removal fails too, the next snapshot removes the file.
+        // Free the space in case the disk is full. If the removal fails too, the next snapshot
+        // removes the file.
         let _ = fs.remove(&unfinished);
         return Err(error);
     }
@@ -193,7 +200,8 @@ impl SnapshotStore {
         self.0.lock_current().clone()
     }
 
-    /// Returns a receiver that is notified when a snapshot has become durable, or when saving it has failed.
+    /// Returns a receiver that is notified when a snapshot has become durable, or when saving it
+    /// has failed.
     pub(crate) fn watch_status(&self) -> watch::Receiver<DurableSnapshotStatus> {
         self.0.coverage.subscribe()
     }
@@ -201,7 +209,8 @@ impl SnapshotStore {
     /// Waits for the write in progress, if any, and forbids further writes.
     pub(crate) async fn close(&self) {
         let inner = Arc::clone(&self.0);
-        // Use a blocking thread, because taking the lock may have to wait until a whole snapshot has been written.
+        // Use a blocking thread, because taking the lock may have to wait until a whole snapshot
+        // has been written.
         let closed = tokio::task::spawn_blocking(move || inner.lock_writer().is_closed = true);
         drop(closed.await);
     }
@@ -211,13 +220,14 @@ impl SnapshotStore {
         self.0.is_full.load(Ordering::Relaxed)
     }
 
-    /// From now on, saving a snapshot on a full disk fails instead of waiting for space. This lets the node shut down.
+    /// From now on, saving a snapshot on a full disk fails instead of waiting for space. This lets
+    /// the node shut down.
     pub(crate) fn stop_waiting_for_space(&self) {
         self.0.is_closing.send_replace(true);
     }
 
-    /// Saves a snapshot durably, unless a newer snapshot exists. On a full disk, the call retries until there is space or the node shuts
-    /// down.
+    /// Saves a snapshot durably, unless a newer snapshot exists. On a full disk, the call retries
+    /// until there is space or the node shuts down.
     pub(crate) async fn save(&self, meta: SnapshotMeta, state: Arc<Vec<u8>>) -> io::Result<()> {
         let mut is_closing = self.0.is_closing.subscribe();
         loop {
@@ -279,7 +289,8 @@ impl SnapshotStoreState {
         self.fs
             .create_dir(&self.dir)
             .map_err(io_error("create directory", &self.dir))?;
-        // Sync the directory before reading it, because a killed process may have renamed a snapshot without making the rename durable.
+        // Sync the directory before reading it, because a killed process may have renamed a
+        // snapshot without making the rename durable.
         self.fs
             .sync_dir(&self.dir)
             .map_err(io_error("sync directory", &self.dir))?;

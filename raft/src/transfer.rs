@@ -1,10 +1,11 @@
 //! Hands the leadership to a chosen voter.
 //!
-//! openraft's own transfer is not used. It needs messages that older releases lack, and if the successor fails, the old leader never
-//! accepts a command again.
+//! openraft's own transfer is not used. It needs messages that older releases lack, and if the
+//! successor fails, the old leader never accepts a command again.
 //!
-//! The leader delays new commands, waits until the chosen voter has the whole log, and asks that voter to start an election at once. The
-//! election is an ordinary Raft election, so safety does not depend on anything in this file.
+//! The leader delays new commands, waits until the chosen voter has the whole log, and asks that
+//! voter to start an election at once. The election is an ordinary Raft election, so safety does
+//! not depend on anything in this file.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use crate::members::OrderError;
 use crate::node::{Raft, RaftInner};
 use crate::types::NodeId;
 
-/// The timeout for a leadership transfer. It also limits how long the leader holds back new commands.
+/// The timeout for a leadership transfer. It also limits how long the leader holds back new
+/// commands.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Raft {
@@ -38,7 +40,8 @@ impl Raft {
 
     async fn transfer_leadership_without_timeout(&self, to: NodeId) -> Result<(), OrderError> {
         let inner = &*self.inner;
-        // A newly elected leader refuses all candidates, including `to`, until `timing.lease` has passed. Wait for the rest of that time.
+        // A newly elected leader refuses all candidates, including `to`, until `timing.lease` has
+        // passed. Wait for the rest of that time.
         let elected = inner
             .engine
             .with_raft_state(openraft::RaftState::vote_last_modified)
@@ -56,8 +59,8 @@ impl Raft {
             !is_leader(now.current_leader) || matching.map(|id| id.index) >= now.last_log_index
         });
         let vote = caught_up.await.map_err(|_| OrderError::NotLeader)?.vote;
-        // `barrier` sends heartbeats to confirm the leadership. The heartbeats also restart the voters' election timers, so that no other
-        // voter starts an election before `to` does.
+        // `barrier` sends heartbeats to confirm the leadership. The heartbeats also restart the
+        // voters' election timers, so that no other voter starts an election before `to` does.
         self.barrier().await.map_err(|_| OrderError::NotLeader)?;
         if to == inner.config.node {
             return Ok(());
@@ -76,9 +79,9 @@ impl Raft {
 }
 
 impl RaftInner {
-    /// Starts an election because the leader has asked this node to take over. `vote` identifies that leader.
-    /// Does nothing and returns `false` if `vote` is not this node's current vote, or if this node cannot lead, for example because its
-    /// disk is full.
+    /// Starts an election because the leader has asked this node to take over. `vote` identifies
+    /// that leader. Does nothing and returns `false` if `vote` is not this node's current vote, or
+    /// if this node cannot lead, for example because its disk is full.
     pub(crate) fn start_requested_election(&self, vote: VoteRecord) -> bool {
         let is_current = self.engine.server_metrics().borrow_watched().vote == vote.into();
         if !is_current
@@ -93,8 +96,9 @@ impl RaftInner {
         tokio::spawn(async move {
             // Ignore the result of `elect`, here and below. It fails only if openraft has stopped.
             drop(engine.trigger().elect(false).await);
-            // With three voters, this node's vote and the old leader's vote are a majority. A larger quorum needs other voters too, which
-            // refuse until their leader leases expire. So wait for the leases, and retry once if the election is still undecided.
+            // With three voters, this node's vote and the old leader's vote are a majority. A
+            // larger quorum needs other voters too, which refuse until their leader leases expire.
+            // So wait for the leases, and retry once if the election is still undecided.
             sleep(timing.lease + timing.spread / 10).await;
             let now = engine.server_metrics().borrow_watched().vote;
             if !now.committed && now.leader_id.term == vote.term.saturating_add(1) {

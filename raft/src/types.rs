@@ -23,7 +23,8 @@ macro_rules! number {
 }
 
 number! {
-    /// The id of a voter or observer. A member is identified by this id together with its directory id.
+    /// The id of a voter or observer. A member is identified by this id together with its directory
+    /// id.
     NodeId
 }
 number! {
@@ -60,7 +61,8 @@ uuid! {
     ClusterId
 }
 uuid! {
-    /// The id of the directory that holds a node's log. A wiped disk gets a new id, so the quorum treats its node as a new member.
+    /// The id of the directory that holds a node's log. A wiped disk gets a new id, so the quorum
+    /// treats its node as a new member.
     DirectoryId
 }
 
@@ -87,6 +89,7 @@ pub struct Peer {
 pub struct Leadership {
     /// The latest term this node has seen.
     pub term: Term,
-    /// The leader of `term`, if known. A new leader's state machine may be outdated, so call `Raft::barrier` before reading the state.
+    /// The leader of `term`, if known. A new leader's state machine may be outdated, so call
+    /// `Raft::barrier` before reading the state.
     pub leader: Option<NodeId>,
 }

@@ -1,9 +1,10 @@
 //! Spreads preferred leaders over the replicas that there are.
 //!
-//! - A leadership can only go to another replica of its partition, so it may take several that move on by one broker each
-//!   until a broker with fewer is reached. The shortest such chain is found first; when there is none, no order is more even.
-//! - Each topic comes first, because one may have nearly all of the traffic. Then brokers that lead more than others over all
-//!   topics hand over what makes no topic less even.
+//! - A leadership can only go to another replica of its partition, so it may take several that move
+//!   on by one broker each until a broker with fewer is reached. The shortest such chain is found
+//!   first; when there is none, no order is more even.
+//! - Each topic comes first, because one may have nearly all of the traffic. Then brokers that lead
+//!   more than others over all topics hand over what makes no topic less even.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,8 +12,8 @@ use ottla_metadata::BrokerId;
 
 use super::Place;
 
-/// Puts replicas in an order in which each broker that stays is the first of about as many partitions. `topics` has the topic
-/// of each.
+/// Puts replicas in an order in which each broker that stays is the first of about as many
+/// partitions. `topics` has the topic of each.
 pub(super) fn spread(
     places: &BTreeMap<BrokerId, Place>,
     topics: &[usize],

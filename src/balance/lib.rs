@@ -1,11 +1,12 @@
 //! Where replicas should be: pure, for whoever plans moves of partitions.
 //!
-//! - What has to change comes first: replicas leave the brokers that are given up, and each partition gets as many as it
-//!   should have.
-//! - Then replicas go from brokers that have more to those that have fewer, as long as that makes them more even. A
-//!   cluster that is even is left alone.
+//! - What has to change comes first: replicas leave the brokers that are given up, and each
+//!   partition gets as many as it should have.
+//! - Then replicas go from brokers that have more to those that have fewer, as long as that makes
+//!   them more even. A cluster that is even is left alone.
 //! - Brokers with as many replicas exchange some if that makes their disks much more even.
-//! - Last, preferred leaders are spread by the order of the replicas, which copies nothing: those of each topic, and then all.
+//! - Last, preferred leaders are spread by the order of the replicas, which copies nothing: those
+//!   of each topic, and then all.
 //! - No step puts replicas of one partition into fewer racks than they were in.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.

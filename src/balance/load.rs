@@ -6,7 +6,8 @@ use ottla_metadata::BrokerId;
 
 use super::{Movable, Place, Room};
 
-/// Brokers whose disks differ by less than this, or by less than a fifth of what one has on average, exchange nothing.
+/// Brokers whose disks differ by less than this, or by less than a fifth of what one has on
+/// average, exchange nothing.
 const GAP_BYTES_MIN: u64 = 1 << 30;
 
 /// The replicas of one broker.
@@ -101,8 +102,8 @@ impl<'a> Loads<'a> {
         replicas.is_some_and(|replicas| replicas.contains(&id))
     }
 
-    /// Gives a partition as many replicas as it should have, on brokers that stay. A replica that has to go is replaced in
-    /// its place, so that the preferred leader stays where it can.
+    /// Gives a partition as many replicas as it should have, on brokers that stay. A replica that
+    /// has to go is replaced in its place, so that the preferred leader stays where it can.
     pub(super) fn settle(&mut self, position: usize, factor: usize) {
         let Some(replicas) = self.replicas.get(position).cloned() else {
             return;
@@ -136,7 +137,8 @@ impl<'a> Loads<'a> {
         }
     }
 
-    /// The replica that a lower factor drops. The preferred leader stays, whatever it carries, unless it is out of sync.
+    /// The replica that a lower factor drops. The preferred leader stays, whatever it carries,
+    /// unless it is out of sync.
     fn most_dispensable(&self, position: usize) -> Option<BrokerId> {
         let replicas = self.replicas.get(position)?;
         let out_of_sync = &self.partitions.get(position)?.out_of_sync;
@@ -157,7 +159,8 @@ impl<'a> Loads<'a> {
         })
     }
 
-    /// The broker for another replica: in a rack that has none of the partition, with the fewest replicas and bytes.
+    /// The broker for another replica: in a rack that has none of the partition, with the fewest
+    /// replicas and bytes.
     fn best_broker(&self, position: usize, instead_of: Option<BrokerId>) -> Option<BrokerId> {
         let open = self.places.keys().copied().filter(|id| self.is_open(*id));
         let free = open.filter(|id| !self.has_replica(position, *id));
@@ -167,7 +170,8 @@ impl<'a> Loads<'a> {
         })
     }
 
-    /// Moves one replica from a broker that has more to one that has fewer; `false` if nothing gets more even by that.
+    /// Moves one replica from a broker that has more to one that has fewer; `false` if nothing gets
+    /// more even by that.
     pub(super) fn even_out(&mut self) -> bool {
         let open = self.places.keys().copied().filter(|id| self.is_open(*id));
         let mut by_count: Vec<_> = open.collect();
@@ -186,7 +190,8 @@ impl<'a> Loads<'a> {
         false
     }
 
-    /// Has the fullest broker exchange a replica for a smaller one; `false` if the disks are even, or no exchange helps.
+    /// Has the fullest broker exchange a replica for a smaller one; `false` if the disks are even,
+    /// or no exchange helps.
     pub(super) fn even_out_bytes(&mut self) -> bool {
         let open = self.places.keys().copied().filter(|id| self.is_open(*id));
         let mut by_bytes: Vec<_> = open.collect();
@@ -210,8 +215,8 @@ impl<'a> Loads<'a> {
         false
     }
 
-    /// Two partitions whose exchange brings brokers with this gap nearest to each other. At most four bytes are copied for each
-    /// that the gap shrinks by.
+    /// Two partitions whose exchange brings brokers with this gap nearest to each other. At most
+    /// four bytes are copied for each that the gap shrinks by.
     fn find_exchange(&self, full: BrokerId, other: BrokerId, gap: u64) -> Option<(usize, usize)> {
         let given = self.by_broker.get(&full)?.partitions.iter();
         let given = given.filter(|(_, position)| self.can_move(*position, full, other));
@@ -227,14 +232,15 @@ impl<'a> Loads<'a> {
         pairs.min().map(|(_, _, given, taken)| (given, taken))
     }
 
-    /// A partition whose replica can go from one broker to the other: the one that makes their bytes most even.
+    /// A partition whose replica can go from one broker to the other: the one that makes their
+    /// bytes most even.
     fn find_movable(&self, from: BrokerId, to: BrokerId) -> Option<usize> {
         let half = self.bytes(from).saturating_sub(self.bytes(to)) / 2;
         self.nearest_in_size(from, to, half)
     }
 
-    /// A partition whose replica can go from one broker to the other, of this size or the next smaller one, else of the next
-    /// larger one.
+    /// A partition whose replica can go from one broker to the other, of this size or the next
+    /// smaller one, else of the next larger one.
     fn nearest_in_size(&self, from: BrokerId, to: BrokerId, bytes: u64) -> Option<usize> {
         let partitions = &self.by_broker.get(&from)?.partitions;
         let can_move = |(_, position): &&(u64, usize)| self.can_move(*position, from, to);
@@ -246,7 +252,8 @@ impl<'a> Loads<'a> {
         below.or_else(above).map(|(_, position)| *position)
     }
 
-    /// Whether a replica can go from one broker to the other, and its partition is in as many racks then.
+    /// Whether a replica can go from one broker to the other, and its partition is in as many racks
+    /// then.
     fn can_move(&self, position: usize, from: BrokerId, to: BrokerId) -> bool {
         !self.has_replica(position, to)
             && self.rack_neighbours(position, to, Some(from))

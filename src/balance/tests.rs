@@ -293,7 +293,8 @@ fn a_plan_for_one_crowded_rack_and_two_small_ones_keeps_its_promises() {
     assert_plan_keeps_its_promises(&places(5, &["0", "1", "0", "2", "0"]), &partitions);
 }
 
-/// The exchange only turns the gap round. With live sizes the controller would copy the large log to and fro for ever.
+/// The exchange only turns the gap round. With live sizes the controller would copy the large log
+/// to and fro for ever.
 #[test]
 fn a_large_log_is_not_copied_for_a_small_gain() {
     let id = |id| BrokerId::from_wire(id).unwrap();

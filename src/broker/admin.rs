@@ -1,7 +1,8 @@
 //! Gives the admin handlers access to the controller, the quorum's state and new producer ids.
 //!
-//! Before it reports a metadata change as done, the broker waits briefly until its own metadata and replicas reflect the change. A client
-//! can then create a topic and at once describe it or produce to it on the same connection.
+//! Before it reports a metadata change as done, the broker waits briefly until its own metadata and
+//! replicas reflect the change. A client can then create a topic and at once describe it or produce
+//! to it on the same connection.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -25,22 +26,26 @@ use super::context::ConnectionContext;
 use super::controller_channel::{ClientRequest, ControllerChannel, Unanswered};
 use super::partitions::is_advertised_to_clients;
 
-/// The broker waits at least this long for the controller, even if the request asks for a shorter timeout. The controller usually answers
-/// within milliseconds, so honouring a timeout of 0 would needlessly leave the client unsure of the outcome.
+/// The broker waits at least this long for the controller, even if the request asks for a shorter
+/// timeout. The controller usually answers within milliseconds, so honouring a timeout of 0 would
+/// needlessly leave the client unsure of the outcome.
 const CONTROLLER_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const CONTROLLER_TIMEOUT_MAX: Duration = Duration::from_mins(5);
-/// The timeout for allocating a block of producer ids. It is short, because a producer is waiting and will retry.
+/// The timeout for allocating a block of producer ids. It is short, because a producer is waiting
+/// and will retry.
 const PRODUCER_ID_ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for a request that is forwarded to the controller. It equals Kafka's default `request.timeout.ms`.
+/// The timeout for a request that is forwarded to the controller. It equals Kafka's default
+/// `request.timeout.ms`.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout for each of two waits after a request has changed the metadata: first for the change to appear in this broker's metadata,
-/// and then for this broker's replicas to apply it.
+/// The timeout for each of two waits after a request has changed the metadata: first for the change
+/// to appear in this broker's metadata, and then for this broker's replicas to apply it.
 const METADATA_APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state that the admin handlers share.
 #[derive(Debug)]
 pub struct Admin {
-    /// The cluster id that is stored in the data directories. Clients may see a different id: see [`Broker::cluster_id`].
+    /// The cluster id that is stored in the data directories. Clients may see a different id: see
+    /// [`Broker::cluster_id`].
     pub cluster_id: Arc<str>,
     /// This node's controller, which accepts commands only while the node leads the quorum.
     pub controller: ControllerHandle,
@@ -51,7 +56,8 @@ pub struct Admin {
     producer_ids: Mutex<Option<ProducerIdBlock>>,
 }
 
-/// The error code and message for the client when a call to the controller fails as a whole, for example by timing out.
+/// The error code and message for the client when a call to the controller fails as a whole, for
+/// example by timing out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ControllerCallError {
     pub(crate) code: ErrorCode,
@@ -78,7 +84,8 @@ impl From<ControllerError> for ControllerCallError {
 }
 
 impl Admin {
-    /// Creates the admin handlers' shared state. No producer ids are fetched from the controller until a producer needs an id.
+    /// Creates the admin handlers' shared state. No producer ids are fetched from the controller
+    /// until a producer needs an id.
     pub fn new(
         cluster_id: Arc<str>,
         controller: ControllerHandle,
@@ -104,7 +111,8 @@ impl Admin {
         self.channel.broker_epoch_sender()
     }
 
-    /// Stops retrying calls to the controller, because the node is shutting down. See [`ControllerChannel::stop`].
+    /// Stops retrying calls to the controller, because the node is shutting down. See
+    /// [`ControllerChannel::stop`].
     pub fn stop(&self) {
         self.channel.stop();
     }
@@ -122,14 +130,16 @@ impl From<Unanswered> for ControllerError {
     }
 }
 
-/// Returns how long to wait for the controller: the request's `timeout_ms`, clamped to between one second and five minutes.
+/// Returns how long to wait for the controller: the request's `timeout_ms`, clamped to between one
+/// second and five minutes.
 pub(crate) fn controller_timeout(timeout_ms: i32) -> Duration {
     let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     asked.clamp(CONTROLLER_TIMEOUT_MIN, CONTROLLER_TIMEOUT_MAX)
 }
 
 impl Broker {
-    /// Awaits `answer`, a call to the controller. Fails with `REQUEST_TIMED_OUT` after `controller_timeout(timeout_ms)`.
+    /// Awaits `answer`, a call to the controller. Fails with `REQUEST_TIMED_OUT` after
+    /// `controller_timeout(timeout_ms)`.
     pub(crate) async fn await_controller<T>(
         &self,
         timeout_ms: i32,
@@ -144,20 +154,23 @@ impl Broker {
         }
     }
 
-    /// Waits until this broker's replicas reflect the current metadata image, but no longer than `METADATA_APPLY_TIMEOUT`.
+    /// Waits until this broker's replicas reflect the current metadata image, but no longer than
+    /// `METADATA_APPLY_TIMEOUT`.
     pub(crate) async fn wait_until_metadata_applied(&self) {
         let version = self.metadata.load().version();
         let mut applied = self.applied.subscribe();
         let reached = applied.wait_for(|applied| *applied >= version);
-        // Ignore a timeout. The caller's metadata change is already committed, so its request must not fail.
+        // Ignore a timeout. The caller's metadata change is already committed, so its request must
+        // not fail.
         let _ = tokio::time::timeout(METADATA_APPLY_TIMEOUT, reached).await;
     }
 
     /// Allocates a producer id that is unique in the cluster.
     pub(crate) async fn next_producer_id(&self) -> Result<i64, ControllerCallError> {
         let mut block = self.admin.producer_ids.lock().await;
-        // Discard the cached block of ids if the cluster's next producer id has jumped far ahead. Promoting a mirrored topic causes
-        // such a jump, because the source cluster's producers may already have used the lower ids.
+        // Discard the cached block of ids if the cluster's next producer id has jumped far ahead.
+        // Promoting a mirrored topic causes such a jump, because the source cluster's producers may
+        // already have used the lower ids.
         let floor = self.metadata.load().next_producer_id() - PRODUCER_ID_MARGIN;
         if block.is_none_or(|block| block.count == 0 || block.first < floor) {
             *block = Some(self.fetch_producer_ids().await?);
@@ -210,8 +223,9 @@ impl Broker {
         }
     }
 
-    /// Forwards a client's request to the controller, and waits briefly until this broker has applied the resulting change.
-    /// Returns `None` if this node is the controller and must handle the request itself.
+    /// Forwards a client's request to the controller, and waits briefly until this broker has
+    /// applied the resulting change. Returns `None` if this node is the controller and must handle
+    /// the request itself.
     pub(crate) async fn forward_to_controller(
         &self,
         connection: &ConnectionContext,
@@ -241,7 +255,8 @@ impl Broker {
         image.cluster_id().unwrap_or(&self.admin.cluster_id)
     }
 
-    /// Returns the sources of configs in order of precedence: `topic`, per-broker overrides, cluster-wide overrides, static configuration.
+    /// Returns the sources of configs in order of precedence: `topic`, per-broker overrides,
+    /// cluster-wide overrides, static configuration.
     pub fn config_layers<'a>(
         &'a self,
         image: &'a MetadataImage,
@@ -255,8 +270,8 @@ impl Broker {
         }
     }
 
-    /// The controller id that clients see. It is the id of the quorum's leader, if that node is advertised to clients as a broker.
-    /// Otherwise it is this broker's own id.
+    /// The controller id that clients see. It is the id of the quorum's leader, if that node is
+    /// advertised to clients as a broker. Otherwise it is this broker's own id.
     pub(crate) fn controller_id(&self, image: &MetadataImage) -> BrokerId {
         let leader = self.admin.quorum.leader();
         leader

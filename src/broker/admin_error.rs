@@ -1,4 +1,5 @@
-//! Maps the controller's errors to Kafka's error codes. The matches are exhaustive, so a new variant does not compile until it has a code.
+//! Maps the controller's errors to Kafka's error codes. The matches are exhaustive, so a new
+//! variant does not compile until it has a code.
 
 use ottla_config::subscription::SubscriptionError;
 use ottla_controller::command::{
@@ -135,8 +136,8 @@ impl ToErrorCode for AlterConfigsError {
             | Self::NotPerBroker { .. }
             | Self::OnlyPerBroker { .. }
             | Self::Conflict(_)
-            // A feature level that is too low maps to INVALID_CONFIG. With UNSUPPORTED_VERSION, kafka-configs.sh would hide the message
-            // and print that the cluster lacks the API.
+            // A feature level that is too low maps to INVALID_CONFIG. With UNSUPPORTED_VERSION,
+            // kafka-configs.sh would hide the message and print that the cluster lacks the API.
             | Self::Level { .. }
             | Self::Group(_)
             | Self::Subscription(SubscriptionError::Value(_) | SubscriptionError::Pattern { .. })
@@ -152,7 +153,8 @@ impl ToErrorCode for AlterConfigsError {
 impl ToErrorCode for ChangeBrokerError {
     fn code(&self) -> ErrorCode {
         match self {
-            // `NotRegistered` also counts as a stale epoch, because the request's epoch matches no current registration.
+            // `NotRegistered` also counts as a stale epoch, because the request's epoch matches no
+            // current registration.
             Self::NotRegistered { .. } | Self::StaleEpoch { .. } => ErrorCode::StaleBrokerEpoch,
         }
     }

@@ -1,8 +1,11 @@
-//! Sends the ISR changes that this broker's leaders propose to the controller (`AlterPartition`), and passes the results to the replicas.
+//! Sends the ISR changes that this broker's leaders propose to the controller (`AlterPartition`),
+//! and passes the results to the replicas.
 //!
-//! - One request is in flight at a time. New proposals wait for the next request, and only a partition's latest proposal is kept.
-//! - A proposal without a definite result is resent unchanged, until the metadata show that the partition has changed. The proposal's
-//!   leader epoch and partition epoch prevent the controller from applying it twice.
+//! - One request is in flight at a time. New proposals wait for the next request, and only a
+//!   partition's latest proposal is kept.
+//! - A proposal without a definite result is resent unchanged, until the metadata show that the
+//!   partition has changed. The proposal's leader epoch and partition epoch prevent the controller
+//!   from applying it twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,20 +31,24 @@ use tokio::time::timeout;
 use super::Broker;
 use super::controller_channel::ControllerChannel;
 
-/// A pause between `AlterPartition` requests, which lets ISR proposals accumulate into fewer requests. That matters because a broker
-/// restart causes thousands of proposals, and each request becomes a Raft entry that every node must apply.
+/// A pause between `AlterPartition` requests, which lets ISR proposals accumulate into fewer
+/// requests. That matters because a broker restart causes thousands of proposals, and each request
+/// becomes a Raft entry that every node must apply.
 ///
-/// The broker pauses before a retry, and after a request that was not full (see `PROPOSALS_PER_REQUEST_MAX`).
+/// The broker pauses before a retry, and after a request that was not full (see
+/// `PROPOSALS_PER_REQUEST_MAX`).
 const BATCHING_PAUSE: Duration = Duration::from_millis(50);
 /// The timeout of one request, including the time to find the controller.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of ISR proposals in one request. A larger request would delay the proposals that are queued behind it.
+/// The maximum number of ISR proposals in one request. A larger request would delay the proposals
+/// that are queued behind it.
 const PROPOSALS_PER_REQUEST_MAX: usize = 1_000;
 
 /// The latest unanswered proposal of each partition.
 type PendingProposals = BTreeMap<(TopicId, PartitionIndex), IsrProposal>;
 
-/// Sends the leaders' proposed ISR changes to the controller, until the channel `proposals` is closed.
+/// Sends the leaders' proposed ISR changes to the controller, until the channel `proposals` is
+/// closed.
 pub async fn run(
     broker: Arc<Broker>,
     channel: ControllerChannel,
@@ -74,7 +81,8 @@ fn queue_proposal(waiting: &mut PendingProposals, proposal: IsrProposal) {
     waiting.insert((topic, partition), proposal);
 }
 
-/// Returns the proposals for the next request. Obsolete proposals are dropped, and their replicas learn the outcome from the metadata.
+/// Returns the proposals for the next request. Obsolete proposals are dropped, and their replicas
+/// learn the outcome from the metadata.
 fn take_next_proposals(broker: &Broker, waiting: &mut PendingProposals) -> Vec<IsrProposal> {
     let image = broker.metadata.image();
     let mut batch = Vec::new();
@@ -110,7 +118,8 @@ pub fn stands(image: &MetadataImage, me: BrokerId, proposal: &IsrProposal) -> bo
     })
 }
 
-/// Sends a batch of proposals and passes the results to the replicas. Returns `false` if any proposal must be resent.
+/// Sends a batch of proposals and passes the results to the replicas. Returns `false` if any
+/// proposal must be resent.
 async fn send_proposals(
     broker: &Broker,
     channel: &ControllerChannel,
@@ -124,12 +133,14 @@ async fn send_proposals(
     tracing::debug!(partitions = asked.len(), "asks for other in-sync sets");
     let body = match channel.ask(&request, REQUEST_TIMEOUT).await {
         Ok(answered) => {
-            // Before passing on the results, wait until this broker's metadata has caught up with the controller's. If min.insync.replicas
-            // was just raised, a leader that still used the old value could otherwise commit records with too small an ISR.
+            // Before passing on the results, wait until this broker's metadata has caught up with
+            // the controller's. If min.insync.replicas was just raised, a leader that still used
+            // the old value could otherwise commit records with too small an ISR.
             let mut applied = broker.applied.subscribe();
             let is_there = applied.wait_for(|applied| *applied >= answered.version);
-            // If the metadata does not catch up in time, discard the controller's answer, so that these ISR proposals are sent again.
-            // Resending is harmless, whereas waiting longer would delay the other proposals.
+            // If the metadata does not catch up in time, discard the controller's answer, so that
+            // these ISR proposals are sent again. Resending is harmless, whereas waiting longer
+            // would delay the other proposals.
             if !matches!(timeout(REQUEST_TIMEOUT, is_there).await, Ok(Ok(_))) {
                 return false;
             }
@@ -168,7 +179,8 @@ async fn send_proposals(
     is_all
 }
 
-/// Builds the `AlterPartition` request for `proposals`. `broker` is the partitions' leader, and `epoch` is its current broker epoch.
+/// Builds the `AlterPartition` request for `proposals`. `broker` is the partitions' leader, and
+/// `epoch` is its current broker epoch.
 pub fn request(
     broker: BrokerId,
     epoch: BrokerEpoch,
@@ -179,8 +191,8 @@ pub fn request(
         let topic_id = proposal.key.topic.uuid();
         let members = proposal.isr.iter().map(|(member, known)| BrokerState {
             broker_id: member.get(),
-            // A follower's broker epoch (`known`) comes from its fetch requests. The leader sends no fetches, so use this broker's own
-            // `epoch` for it.
+            // A follower's broker epoch (`known`) comes from its fetch requests. The leader sends
+            // no fetches, so use this broker's own `epoch` for it.
             broker_epoch: BrokerEpoch::to_wire(if *member == broker {
                 Some(epoch)
             } else {
@@ -226,7 +238,8 @@ fn results_by_partition(
     partitions.collect_tree()
 }
 
-/// Converts one partition's result into the answer for its replica. Returns `None` if the proposal must be resent.
+/// Converts one partition's result into the answer for its replica. Returns `None` if the proposal
+/// must be resent.
 pub fn answer(result: &PartitionData) -> Option<IsrAnswer> {
     match result.error_code {
         ErrorCode::None => {
@@ -237,8 +250,8 @@ pub fn answer(result: &PartitionData) -> Option<IsrAnswer> {
                 isr: isr.collect::<Option<_>>()?,
             })
         }
-        // The proposal has definitely not been applied. The controller raised the partition epoch when it refused the ISR, so it cannot
-        // accept a delayed copy of the request either.
+        // The proposal has definitely not been applied. The controller raised the partition epoch
+        // when it refused the ISR, so it cannot accept a delayed copy of the request either.
         ErrorCode::IneligibleReplica => Some(IsrAnswer::NotApplied),
         ErrorCode::UnknownTopicId
         | ErrorCode::UnknownTopicOrPartition

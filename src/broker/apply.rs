@@ -1,8 +1,10 @@
-//! Applies each change of the metadata to this broker: it creates, reconfigures and deletes replicas, and notifies the coordinators.
+//! Applies each change of the metadata to this broker: it creates, reconfigures and deletes
+//! replicas, and notifies the coordinators.
 //!
-//! - Deletions come before creations, so that a recreated topic does not collide with the deleted topic of the same name.
-//! - Settings come before ISR changes. If `min.insync.replicas` was just raised, a leader that still used the old value could otherwise
-//!   commit records with too small an ISR.
+//! - Deletions come before creations, so that a recreated topic does not collide with the deleted
+//!   topic of the same name.
+//! - Settings come before ISR changes. If `min.insync.replicas` was just raised, a leader that
+//!   still used the old value could otherwise commit records with too small an ISR.
 //! - Partitions are keyed by topic id, so a stale name never leads to another topic's log.
 //! - A failure affects only its own replica. The rest of the change is still applied.
 
@@ -29,7 +31,8 @@ use super::{Broker, cordon, periodic_work};
 pub struct Here<'a> {
     /// This broker's id.
     pub id: BrokerId,
-    /// The node's static settings. They apply to a topic unless a topic, broker or cluster setting overrides them.
+    /// The node's static settings. They apply to a topic unless a topic, broker or cluster setting
+    /// overrides them.
     pub fixed: &'a StaticConfig,
     /// This broker's replicas.
     pub replicas: &'a Replicas,
@@ -46,8 +49,9 @@ impl Broker {
     }
 }
 
-/// The effective configuration of a topic on this broker. If the topic's brokers have different defaults for a setting that deletes data,
-/// the value that retains the most data is used (invariant N2).
+/// The effective configuration of a topic on this broker. If the topic's brokers have different
+/// defaults for a setting that deletes data, the value that retains the most data is used
+/// (invariant N2).
 pub fn topic_config(here: Here<'_>, image: &MetadataImage, topic: TopicId) -> TopicConfig {
     let holders = match image.existing_or_kept(topic) {
         Some(found) => Holders::of_topic(here.id, image, found),
@@ -116,8 +120,9 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
     while let Some(Published { delta, image }) = changes.next().await {
         let was_first = std::mem::take(&mut is_first);
         if was_first {
-            // The first delta is relative to an empty image, so it lists no deletions. Topics may have been deleted since startup, so look
-            // again for logs that the metadata do not assign to this broker.
+            // The first delta is relative to an empty image, so it lists no deletions. Topics may
+            // have been deleted since startup, so look again for logs that the metadata do not
+            // assign to this broker.
             set_strays_aside(broker.here(), &image);
         }
         broker
@@ -148,8 +153,9 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
                         is_other
                     });
                 }
-                // A dynamic setting can be invalid here although the controller accepted it, because the controller does not know all of
-                // this node's static settings. An earlier release that did not use the setting may also have stored it.
+                // A dynamic setting can be invalid here although the controller accepted it,
+                // because the controller does not know all of this node's static settings. An
+                // earlier release that did not use the setting may also have stored it.
                 Err(error) => {
                     tracing::error!(%error, "the dynamic settings have no effect on this node, \
                         because one is invalid: correct it with `ottla broker config set` or \
@@ -169,8 +175,9 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
             broker.live.borrow().is_assignment_interval_given;
         if let Some(topic) = image.topics().by_name(ottla_metadata::GROUP_TOPIC) {
             let segment_size = topic_config(broker.here(), &image, topic.id()).segment_size;
-            // Limit the group coordinator's batches to what fits in both a segment and a fetch response. Otherwise they could not be
-            // written or replicated. `fetched` is the largest response that a follower accepts, which is more than the follower asks for.
+            // Limit the group coordinator's batches to what fits in both a segment and a fetch
+            // response. Otherwise they could not be written or replicated. `fetched` is the largest
+            // response that a follower accepts, which is more than the follower asks for.
             let fetched = broker.config.replica.fetch_response_size_max;
             let fetched = fetched.saturating_add(broker.config.network.request_size_max);
             groups.limit_events(segment_size.min(fetched));
@@ -268,8 +275,8 @@ fn delete_replicas(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage)
     }
 }
 
-/// A cache of effective topic configurations, shared by partitions that have the same settings. Resolving a configuration costs more than
-/// applying it to a replica.
+/// A cache of effective topic configurations, shared by partitions that have the same settings.
+/// Resolving a configuration costs more than applying it to a replica.
 struct ConfigCache<'a> {
     here: Here<'a>,
     image: &'a MetadataImage,
@@ -344,8 +351,8 @@ fn apply_partition_changes(configs: &mut ConfigCache<'_>, delta: &MetadataDelta)
     }
 }
 
-/// Tells this broker's leader replicas which other brokers have become inactive or have restarted. The high watermark then need not wait
-/// for followers on those brokers.
+/// Tells this broker's leader replicas which other brokers have become inactive or have restarted.
+/// The high watermark then need not wait for followers on those brokers.
 fn report_inactive_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVersion) {
     let is_active =
         |side: &Option<Arc<BrokerImage>>| side.as_ref().is_some_and(|broker| broker.is_active());
@@ -363,8 +370,9 @@ fn report_inactive_brokers(here: Here<'_>, delta: &MetadataDelta, now: ImageVers
     }
 }
 
-/// Tells the leader replicas on this broker not to wait for unavailable followers. A follower is unavailable if its directory is offline,
-/// or if the controller keeps it out of the ISR (for a full disk, or a slow or unreachable broker).
+/// Tells the leader replicas on this broker not to wait for unavailable followers. A follower is
+/// unavailable if its directory is offline, or if the controller keeps it out of the ISR (for a
+/// full disk, or a slow or unreachable broker).
 fn report_offline_followers(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage) {
     let tell = |topic: TopicId, index: PartitionIndex, partition: &PartitionImage| {
         if partition.leader != Some(here.id) {
@@ -400,7 +408,8 @@ fn report_offline_followers(here: Here<'_>, delta: &MetadataDelta, image: &Metad
     }
 }
 
-/// Whether the broker `replica` is registered and has its replica of `partition` in an online directory.
+/// Whether the broker `replica` is registered and has its replica of `partition` in an online
+/// directory.
 pub(crate) fn is_replica_online(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -426,8 +435,9 @@ fn changes_broker_config(broker: BrokerId, delta: &MetadataDelta) -> bool {
 fn reconfigure_replicas(configs: &mut ConfigCache<'_>, delta: &MetadataDelta) {
     let here = configs.here;
     let image = configs.image;
-    // Reconfigure all topics if the defaults of the cluster or of any broker have changed. Even another broker's defaults matter: where
-    // the brokers' defaults differ, topics use the value that retains the most data (invariant N2).
+    // Reconfigure all topics if the defaults of the cluster or of any broker have changed. Even
+    // another broker's defaults matter: where the brokers' defaults differ, topics use the value
+    // that retains the most data (invariant N2).
     let is_default =
         |it: &ConfigResource| matches!(it, ConfigResource::Cluster | ConfigResource::Broker(_));
     let topics: Vec<_> = if delta.configs.iter().any(is_default) {
@@ -454,11 +464,13 @@ fn reconfigure_replicas(configs: &mut ConfigCache<'_>, delta: &MetadataDelta) {
     }
 }
 
-/// Takes stray logs out of use. A log is stray if the metadata does not assign it to this broker, or if it is an old copy of a replica
-/// that is now in another directory. This runs at startup before the logs are scanned, and again when the broker applies its first image.
+/// Takes stray logs out of use. A log is stray if the metadata does not assign it to this broker,
+/// or if it is an old copy of a replica that is now in another directory. This runs at startup
+/// before the logs are scanned, and again when the broker applies its first image.
 ///
-/// The logs are renamed rather than deleted, because the metadata may be wrong. Only two kinds are deleted: the logs of purged
-/// topics, and the identical copy that a crash during a move between directories leaves behind.
+/// The logs are renamed rather than deleted, because the metadata may be wrong. Only two kinds are
+/// deleted: the logs of purged topics, and the identical copy that a crash during a move between
+/// directories leaves behind.
 pub fn set_strays_aside(here: Here<'_>, image: &MetadataImage) {
     here.replicas.evict_strays(image);
 }

@@ -1,9 +1,11 @@
-//! Reports a replica's data directory to the controller (`AssignReplicasToDirs`) whenever it differs from the directory in the metadata.
+//! Reports a replica's data directory to the controller (`AssignReplicasToDirs`) whenever it
+//! differs from the directory in the metadata.
 //!
 //! - One request is in flight at a time. New reports wait for the next request.
-//! - A report is resent until the controller accepts it or refuses it as invalid. An accepted report is kept until the metadata show it.
-//! - A report is dropped if its replica is no longer in the metadata. The controller would refuse such a report forever, which would block
-//!   the valid reports in the queue (KAFKA-17190).
+//! - A report is resent until the controller accepts it or refuses it as invalid. An accepted
+//!   report is kept until the metadata show it.
+//! - A report is dropped if its replica is no longer in the metadata. The controller would refuse
+//!   such a report forever, which would block the valid reports in the queue (KAFKA-17190).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -67,8 +69,8 @@ pub struct Reports(BTreeMap<ReplicaKey, ReplicaDirectoryReport>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ReplicaDirectoryReport {
     directory: DirectoryId,
-    /// `None` until the controller has accepted the report. Then the metadata version by which `directory` should appear as the replica's
-    /// directory.
+    /// `None` until the controller has accepted the report. Then the metadata version by which
+    /// `directory` should appear as the replica's directory.
     accepted_at: Option<ImageVersion>,
 }
 
@@ -89,8 +91,9 @@ impl Reports {
         self.0.insert(key, report);
     }
 
-    /// Drops the reports that the controller no longer needs, because `image` shows the replica in the reported directory or not at all.
-    /// The scan stops once it has seen enough due reports to fill one request. Otherwise each request would rescan a long backlog.
+    /// Drops the reports that the controller no longer needs, because `image` shows the replica in
+    /// the reported directory or not at all. The scan stops once it has seen enough due reports to
+    /// fill one request. Otherwise each request would rescan a long backlog.
     pub fn forget_what_is_over(&mut self, image: &MetadataImage, me: BrokerId) {
         let mut over = Vec::new();
         let mut due = 0;
@@ -112,8 +115,9 @@ impl Reports {
         }
     }
 
-    /// Returns up to `count_max` reports to send to the controller. If the controller has already accepted a report, that report is not
-    /// sent again until `image` is recent enough to show the result.
+    /// Returns up to `count_max` reports to send to the controller. If the controller has already
+    /// accepted a report, that report is not sent again until `image` is recent enough to show the
+    /// result.
     pub fn due(&self, image: &MetadataImage, count_max: usize) -> Vec<(ReplicaKey, DirectoryId)> {
         let due = self.0.iter().filter(|(_, report)| report.is_due(image));
         due.map(|(key, report)| (*key, report.directory))
@@ -121,8 +125,8 @@ impl Reports {
             .collect()
     }
 
-    /// Records the controller's answer to the report that the replica `key` is in the directory `sent`. `at` is the controller's metadata
-    /// version.
+    /// Records the controller's answer to the report that the replica `key` is in the directory
+    /// `sent`. `at` is the controller's metadata version.
     fn record_result(
         &mut self,
         key: ReplicaKey,
@@ -139,15 +143,15 @@ impl Reports {
                 tracing::warn!(?key, directory = %sent, "the controller rejected the assignment of a replica to a data directory");
                 self.0.remove(&key);
             }
-            // Keep the report in all other cases. If the controller was busy, the report will be sent again. If the topic was deleted,
-            // the report will be dropped later.
+            // Keep the report in all other cases. If the controller was busy, the report will be
+            // sent again. If the topic was deleted, the report will be dropped later.
             _ => {}
         }
     }
 }
 
-/// Reports to the controller which directory holds each replica in `due`, and records the results. Returns whether the controller accepted
-/// all reports.
+/// Reports to the controller which directory holds each replica in `due`, and records the results.
+/// Returns whether the controller accepted all reports.
 async fn send_reports(
     broker: &Broker,
     channel: &ControllerChannel,
@@ -318,9 +322,10 @@ mod tests {
             collect_due_reports(&mut reports, &image),
             [replica_key(500, 0)]
         );
-        // `now` is the metadata version of `image`. If the controller accepted the report at a later version, `image` cannot show the
-        // new directory yet, so the report is not resent. If it accepted the report at `now`, `image` should show the new directory
-        // but does not, so the report is resent.
+        // `now` is the metadata version of `image`. If the controller accepted the report at a
+        // later version, `image` cannot show the new directory yet, so the report is not resent. If
+        // it accepted the report at `now`, `image` should show the new directory but does not, so
+        // the report is resent.
         reports.record_result(
             replica_key(500, 0),
             directory(8000),
@@ -333,7 +338,8 @@ mod tests {
             collect_due_reports(&mut reports, &image),
             [replica_key(500, 0)]
         );
-        // The controller accepts the old report (directory 8000) after a new one (9000) was queued. The new report must still be sent.
+        // The controller accepts the old report (directory 8000) after a new one (9000) was queued.
+        // The new report must still be sent.
         reports.add(replica_key(500, 0), directory(9000));
         reports.record_result(
             replica_key(500, 0),
@@ -367,7 +373,8 @@ mod tests {
         );
     }
 
-    /// In KAFKA-17190, Kafka kept resending the reports for deleted topics, which blocked the reports for all other replicas.
+    /// In KAFKA-17190, Kafka kept resending the reports for deleted topics, which blocked the
+    /// reports for all other replicas.
     #[test]
     fn reports_for_a_deleted_topic_do_not_block_other_reports() {
         let image = image_with_topic(500, 2);

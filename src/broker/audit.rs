@@ -1,6 +1,7 @@
 //! Records administrative requests in the audit log, on the node that the client talks to.
 //!
-//! A request is completed and recorded even if its client disconnects early, or if it produces no response.
+//! A request is completed and recorded even if its client disconnects early, or if it produces no
+//! response.
 
 mod interventions;
 mod mirrors;
@@ -24,11 +25,12 @@ use targets::Target;
 
 /// The length of a frame's size prefix.
 const SIZE_PREFIX_BYTES: usize = 4;
-/// Limits the audit lines of one request: for each error code, at most this many failed targets (such as topics) get a line. One more line
-/// gives the number of omitted targets.
+/// Limits the audit lines of one request: for each error code, at most this many failed targets
+/// (such as topics) get a line. One more line gives the number of omitted targets.
 const LINES_PER_ERROR_MAX: usize = 20;
 
-/// The kind of an audited request: a call of an administrative API, or an operator's use of an API that applications use too.
+/// The kind of an audited request: a call of an administrative API, or an operator's use of an API
+/// that applications use too.
 enum AuditedRequestKind {
     Administration(targets::TargetExtractor),
     Intervention(OperatorIntervention),
@@ -47,8 +49,9 @@ fn classify_for_audit(cx: &Context, body: &Body) -> Option<AuditedRequestKind> {
     })
 }
 
-/// Whether this is a `WriteTxnMarkers` request from a transaction coordinator, rather than from an operator who aborts a transaction.
-/// The sender counts as a coordinator if it has a node's principal, or uses the same user, listener and client id as this node would.
+/// Whether this is a `WriteTxnMarkers` request from a transaction coordinator, rather than from an
+/// operator who aborts a transaction. The sender counts as a coordinator if it has a node's
+/// principal, or uses the same user, listener and client id as this node would.
 fn is_marker_from_coordinator(cx: &Context) -> bool {
     if cx.api != ApiKey::WriteTxnMarkers {
         return false;
@@ -68,7 +71,8 @@ fn is_marker_from_coordinator(cx: &Context) -> bool {
             && cx.client_id.as_deref() == Some(super::peers::CLIENT_ID))
 }
 
-/// Passes the request to `route`. If the request must be audited, writes its outcome to the audit log before the response is sent.
+/// Passes the request to `route`. If the request must be audited, writes its outcome to the audit
+/// log before the response is sent.
 pub(super) fn route_and_audit(cx: Context, body: Body, route: fn(Context, Body) -> Reply) -> Reply {
     let Some(mut subject) = classify_for_audit(&cx, &body) else {
         return route(cx, body);
@@ -102,7 +106,8 @@ pub(super) fn route_and_audit(cx: Context, body: Body, route: fn(Context, Body) 
         .await;
         reply
     });
-    // The spawned task is cancelled only when this thread's runtime stops, and then nobody waits for the reply.
+    // The spawned task is cancelled only when this thread's runtime stops, and then nobody waits
+    // for the reply.
     Reply::held(async { recorded.await.unwrap_or(Reply::Silent) })
 }
 
@@ -162,9 +167,10 @@ async fn write_outcome_to_audit_log(
     log.record(&acts.collect::<Vec<_>>()).await;
 }
 
-/// Limits the number of audit lines for resources on which a request failed, because any client can send a request that fails for a
-/// million names. For each error code, the first `LINES_PER_ERROR_MAX` targets are kept, and one entry with a count replaces the others.
-/// Targets without an error are always kept.
+/// Limits the number of audit lines for resources on which a request failed, because any client can
+/// send a request that fails for a million names. For each error code, the first
+/// `LINES_PER_ERROR_MAX` targets are kept, and one entry with a count replaces the others. Targets
+/// without an error are always kept.
 fn cap_failed_targets_per_error(targets: &mut Vec<Target>) {
     let mut counts = BTreeMap::new();
     targets.retain_mut(|target| {

@@ -1,4 +1,5 @@
-//! The authorization checks that handlers make for the connection's principal. The rules are in [`ottla_security::authorizer`].
+//! The authorization checks that handlers make for the connection's principal. The rules are in
+//! [`ottla_security::authorizer`].
 
 use std::sync::Arc;
 
@@ -64,7 +65,8 @@ pub fn authorize(cx: &Context, operation: Operation, resource: Resource<'_>) -> 
     is_allowed
 }
 
-/// Like `authorize`, but a denial is not logged. Use it to filter a listing, or when another permission would also suffice.
+/// Like `authorize`, but a denial is not logged. Use it to filter a listing, or when another
+/// permission would also suffice.
 pub fn permits(cx: &Context, operation: Operation, resource: Resource<'_>) -> bool {
     cx.broker
         .security
@@ -72,10 +74,12 @@ pub fn permits(cx: &Context, operation: Operation, resource: Resource<'_>) -> bo
         .permits(caller(cx), operation, resource)
 }
 
-/// Looks up a topic by name or id, and checks that the principal may perform `operation` on the topic.
+/// Looks up a topic by name or id, and checks that the principal may perform `operation` on the
+/// topic.
 ///
-/// For a name, the ACLs are checked even if the topic does not exist, so that the error does not reveal which topics exist. An unknown id
-/// is reported as unknown without a check, because ids cannot be guessed.
+/// For a name, the ACLs are checked even if the topic does not exist, so that the error does not
+/// reveal which topics exist. An unknown id is reported as unknown without a check, because ids
+/// cannot be guessed.
 pub(crate) fn find_allowed_topic<'i>(
     cx: &Context,
     image: &'i MetadataImage,
@@ -97,12 +101,14 @@ pub(crate) fn find_allowed_topic<'i>(
     }
 }
 
-/// Whether an authorizer is configured. If so, different principals may get different responses to the same request.
+/// Whether an authorizer is configured. If so, different principals may get different responses to
+/// the same request.
 pub fn has_authorizer(cx: &Context) -> bool {
     cx.broker.security.access.has_authorizer()
 }
 
-/// A filter with which the group coordinator checks whether the principal may describe a topic. `None` without an authorizer.
+/// A filter with which the group coordinator checks whether the principal may describe a topic.
+/// `None` without an authorizer.
 pub fn sight(cx: &Context) -> Option<Sight> {
     has_authorizer(cx).then(|| {
         let security = cx.broker.security.clone();
@@ -120,7 +126,8 @@ pub fn sight(cx: &Context) -> Option<Sight> {
     })
 }
 
-/// The bit set of the principal's authorized operations on the cluster. It is empty if the principal may not describe the cluster.
+/// The bit set of the principal's authorized operations on the cluster. It is empty if the
+/// principal may not describe the cluster.
 pub fn cluster_operations(cx: &Context) -> i32 {
     if permits(cx, Operation::Describe, Resource::Cluster) {
         allowed_operations(cx, Resource::Cluster, CLUSTER_OPERATIONS)
@@ -134,7 +141,8 @@ pub fn may_write_any_topic(cx: &Context) -> bool {
     cx.broker.security.access.may_write_any_topic(caller(cx))
 }
 
-/// Checks which of `operations` the principal may perform on `resource`. Returns a bit set, indexed by Kafka's operation codes.
+/// Checks which of `operations` the principal may perform on `resource`. Returns a bit set, indexed
+/// by Kafka's operation codes.
 pub fn allowed_operations(cx: &Context, resource: Resource<'_>, operations: &[Operation]) -> i32 {
     let allowed = operations
         .iter()

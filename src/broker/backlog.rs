@@ -1,7 +1,8 @@
-//! Computes a consumer's backlog in the partitions that this broker leads: the number of unread records, and the oldest unread record's
-//! age.
+//! Computes a consumer's backlog in the partitions that this broker leads: the number of unread
+//! records, and the oldest unread record's age.
 //!
-//! Finding the age requires reading a batch header, which may block on the disk, so lookups run on separate threads.
+//! Finding the age requires reading a batch header, which may block on the disk, so lookups run on
+//! separate threads.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,16 +19,19 @@ use ottla_wire::backlog::{self, Backlog, Position};
 use super::Broker;
 use crate::remote::Call;
 
-/// The maximum number of concurrent lookups of a consumer's backlog (its unread records). Each lookup uses a thread, so this limits
-/// how many threads a hung disk can block.
+/// The maximum number of concurrent lookups of a consumer's backlog (its unread records). Each
+/// lookup uses a thread, so this limits how many threads a hung disk can block.
 pub(super) const CONCURRENT_LOOKUPS_MAX: usize = 2;
-/// How long a backlog lookup waits for a free thread. A later result would be too late for the metrics scrape that asked for it.
+/// How long a backlog lookup waits for a free thread. A later result would be too late for the
+/// metrics scrape that asked for it.
 const THREAD_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a backlog lookup waits for closed logs to open, and also how long it waits for timestamps from the object store. A log that
-/// takes longer continues to open in the background, so that a later lookup can use it.
+/// How long a backlog lookup waits for closed logs to open, and also how long it waits for
+/// timestamps from the object store. A log that takes longer continues to open in the background,
+/// so that a later lookup can use it.
 const STORAGE_WAIT_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Answers another node's request for consumer backlogs. The answer is empty if `body` is malformed or no thread becomes free in time.
+/// Answers another node's request for consumer backlogs. The answer is empty if `body` is malformed
+/// or no thread becomes free in time.
 pub async fn answer(broker: Arc<Broker>, body: &[u8]) -> Vec<u8> {
     let backlogs = async { look_up(broker, backlog::decode_call(body)?).await }.await;
     backlogs
@@ -36,7 +40,8 @@ pub async fn answer(broker: Arc<Broker>, body: &[u8]) -> Vec<u8> {
         .unwrap_or_default()
 }
 
-/// Returns the backlog for each consumer position (a partition and an offset). `None` if no thread becomes free in time.
+/// Returns the backlog for each consumer position (a partition and an offset). `None` if no thread
+/// becomes free in time.
 pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Vec<Backlog>> {
     let permit = broker.backlog_lookups.clone().acquire_owned();
     let permit = tokio::time::timeout(THREAD_WAIT_TIMEOUT, permit)
@@ -66,7 +71,8 @@ pub async fn look_up(broker: Arc<Broker>, positions: Vec<Position>) -> Option<Ve
     Some(backlogs)
 }
 
-/// Returns the partition's key if this broker leads it and the consumer's first unread record is only in the object store.
+/// Returns the partition's key if this broker leads it and the consumer's first unread record is
+/// only in the object store.
 fn key_if_backlog_is_remote(broker: &Broker, position: &Position) -> Option<ReplicaKey> {
     let replica = find_replica(broker, position)?;
     let first = broker.remote.log(replica.key())?.start.max(position.offset);
@@ -76,8 +82,9 @@ fn key_if_backlog_is_remote(broker: &Broker, position: &Position) -> Option<Repl
     (first < led.log.log_start().get()).then(|| replica.key())
 }
 
-/// Finds the chunk (an object in tiered storage) that holds `offset`, and returns the age of the chunk's newest record. The timestamp
-/// comes from the partition's list of chunks, so no records are downloaded.
+/// Finds the chunk (an object in tiered storage) that holds `offset`, and returns the age of the
+/// chunk's newest record. The timestamp comes from the partition's list of chunks, so no records
+/// are downloaded.
 async fn remote_chunk_age_ms(
     broker: &Broker,
     key: ReplicaKey,
@@ -101,7 +108,8 @@ fn find_replica(broker: &Broker, position: &Position) -> Option<Arc<Replica>> {
         .find(TopicId::new(position.topic), partition)
 }
 
-/// Starts opening each closed log that has records at or after a consumer's position, and waits a limited time for these logs to open.
+/// Starts opening each closed log that has records at or after a consumer's position, and waits a
+/// limited time for these logs to open.
 fn open_logs_with_backlog(broker: &Broker, positions: &[Position]) {
     let image = broker.metadata.image();
     let deadline = clock::uptime() + STORAGE_WAIT_TIMEOUT;
@@ -143,8 +151,9 @@ fn backlog_at(broker: &Broker, position: &Position) -> Option<Backlog> {
     })
 }
 
-/// The age of the oldest unread record, ignoring transaction markers and aborted records. A consumer application never receives those, so
-/// its committed offset can stay below them even when it has processed everything.
+/// The age of the oldest unread record, ignoring transaction markers and aborted records. A
+/// consumer application never receives those, so its committed offset can stay below them even when
+/// it has processed everything.
 fn oldest_unread_age_ms(log: &LogView, unread: Range<Offset>) -> Option<u64> {
     let Some(first) = log.first_record_in(unread).ok()? else {
         return Some(0);

@@ -14,9 +14,11 @@ use super::Broker;
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 /// By default, clients may take this part of the memory whatever else the node needs.
 const DEFAULT_LIMIT_PART: u64 = 4;
-/// Below this part of the limit nobody can be refused before the next measurement, so none is taken.
+/// Below this part of the limit nobody can be refused before the next measurement, so none is
+/// taken.
 const UNMEASURED_PART: u64 = 16;
-/// The state that moves with the leadership of each coordinator's topic. Followers have the producer ids already.
+/// The state that moves with the leadership of each coordinator's topic. Followers have the
+/// producer ids already.
 const COORDINATED: [(&str, &[Kind]); 2] = [
     (GROUP_TOPIC, &[Kind::Groups, Kind::Members]),
     (TRANSACTION_TOPIC, &[Kind::TransactionalIds]),
@@ -35,7 +37,8 @@ pub(super) fn set_limit(replicas: &Replicas, live: &LiveConfig) {
     holdings.set_limit(Pool::Memory, limit);
 }
 
-/// Reports the node's anonymous memory, with what the failure of another broker would add, unless the operator has set a limit.
+/// Reports the node's anonymous memory, with what the failure of another broker would add, unless
+/// the operator has set a limit.
 pub(super) async fn measure(broker: &Broker) {
     let holdings = &broker.replicas.counters().holdings;
     let usable = usable_bytes();
@@ -56,7 +59,8 @@ pub(super) async fn measure(broker: &Broker) {
     }
 }
 
-/// The allocator keeps the memory of state that has moved away, and uses it again when that state returns.
+/// The allocator keeps the memory of state that has moved away, and uses it again when that state
+/// returns.
 #[derive(Debug, Default)]
 struct Forecast {
     resident: u64,
@@ -65,7 +69,8 @@ struct Forecast {
 }
 
 impl Forecast {
-    /// The node's memory after a failover. `current` and `after_failover` are the sizes of the coordinators' state.
+    /// The node's memory after a failover. `current` and `after_failover` are the sizes of the
+    /// coordinators' state.
     fn needed(&mut self, resident: u64, current: u64, after_failover: u64) -> u64 {
         let returned = self.resident.saturating_sub(resident);
         self.resident = resident;

@@ -1,9 +1,12 @@
-//! The metrics that clients push (KIP-714). This module holds the current subscriptions and each client instance's latest values.
+//! The metrics that clients push (KIP-714). This module holds the current subscriptions and each
+//! client instance's latest values.
 //!
-//! - Threads that serve connections (data cores) never lock `instances`. They only check whether any subscription exists. The lock is taken
-//!   by threads that may block, such as the threads for long requests and for HTTP pages.
+//! - Threads that serve connections (data cores) never lock `instances`. They only check whether
+//!   any subscription exists. The lock is taken by threads that may block, such as the threads for
+//!   long requests and for HTTP pages.
 //! - A payload is decompressed and decoded outside the lock.
-//! - The values are kept only in this node's memory. If a client switches to another node, that node sums the client's deltas from 0.
+//! - The values are kept only in this node's memory. If a client switches to another node, that
+//!   node sums the client's deltas from 0.
 
 mod account;
 mod instances;
@@ -59,8 +62,9 @@ impl ClientMetrics {
             .configs()
             .subscriptions()
             .filter_map(|(name, configs)| {
-                // Skip a subscription with invalid settings. This can happen although the controller validates them, because the
-                // controller may run another release with different rules.
+                // Skip a subscription with invalid settings. This can happen although the
+                // controller validates them, because the controller may run another release with
+                // different rules.
                 Subscription::new(configs)
                     .inspect_err(|error| {
                         tracing::error!(name, %error, "a subscription to client metrics has no \
@@ -110,16 +114,17 @@ impl ClientMetrics {
         Ok(())
     }
 
-    /// Drops expired client instances. Telemetry requests and scrapes do that too, but they may never arrive. This may block on a lock,
-    /// so do not call it on a thread that serves connections.
+    /// Drops expired client instances. Telemetry requests and scrapes do that too, but they may
+    /// never arrive. This may block on a lock, so do not call it on a thread that serves
+    /// connections.
     pub(super) fn expire_instances(&self) {
         self.instances
             .lock()
             .drop_expired(clock::mono(), &self.subscriptions.load());
     }
 
-    /// Returns the client instances that have metrics on this node, sorted by instance id. This may block on a lock, so do not call it on a
-    /// thread that serves connections.
+    /// Returns the client instances that have metrics on this node, sorted by instance id. This may
+    /// block on a lock, so do not call it on a thread that serves connections.
     pub fn snapshot(&self) -> Vec<ClientInstance> {
         let pushed = {
             let mut instances = self.instances.lock();
@@ -139,7 +144,8 @@ impl ClientMetrics {
         shown.collect()
     }
 
-    /// How many pushed data points were dropped because of a limit on memory, on the number of series, or on names and labels.
+    /// How many pushed data points were dropped because of a limit on memory, on the number of
+    /// series, or on names and labels.
     pub fn dropped_count(&self) -> u64 {
         self.dropped_count.load(Ordering::Relaxed)
     }

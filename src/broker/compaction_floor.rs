@@ -1,10 +1,13 @@
-//! Keeps the cleaner from removing a tombstone or a transaction marker until every other replica has compacted its log past that record.
+//! Keeps the cleaner from removing a tombstone or a transaction marker until every other replica
+//! has compacted its log past that record.
 //!
-//! A replica that misses a tombstone would keep the deleted value. A replica that misses an abort marker would serve aborted records.
+//! A replica that misses a tombstone would keep the deleted value. A replica that misses an abort
+//! marker would serve aborted records.
 //!
-//! So for each open compacted log, the broker asks the other replicas up to which offset they have compacted. The lowest answer is the
-//! log's *floor*, and the cleaner removes tombstones and markers only below it. If a replica does not answer, the floor is 0. No floor
-//! applies while the cluster's feature level is too low for `Feature::Repair`.
+//! So for each open compacted log, the broker asks the other replicas up to which offset they have
+//! compacted. The lowest answer is the log's *floor*, and the cleaner removes tombstones and
+//! markers only below it. If a replica does not answer, the floor is 0. No floor applies while the
+//! cluster's feature level is too low for `Feature::Repair`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,15 +27,18 @@ use tokio::task::JoinSet;
 use super::Broker;
 use super::handler::named_logs::PARTITIONS_MAX;
 
-/// Each compacted log has a floor, the offset below which the cleaner may remove tombstones and markers. The floors are updated this many
-/// times per `log.cleaner.backoff.ms`, so that a log usually has its floor before it is first compacted.
+/// Each compacted log has a floor, the offset below which the cleaner may remove tombstones and
+/// markers. The floors are updated this many times per `log.cleaner.backoff.ms`, so that a log
+/// usually has its floor before it is first compacted.
 const UPDATES_PER_CLEANER_BACKOFF: u32 = 4;
 const BACKOFF_MIN: Duration = Duration::from_millis(40);
 
-/// Another broker's compaction progress: for each partition, the offset up to which that broker has compacted its replica.
+/// Another broker's compaction progress: for each partition, the offset up to which that broker has
+/// compacted its replica.
 type CleanedOffsets = BTreeMap<ReplicaKey, Offset>;
 
-/// Periodically tells each compacted log below which offset it may remove tombstones and markers. Run this task inside a `LocalSet`.
+/// Periodically tells each compacted log below which offset it may remove tombstones and markers.
+/// Run this task inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     let mut settings = broker.live.subscribe();
     let mut answers: BTreeMap<BrokerId, CleanedOffsets> = BTreeMap::new();
@@ -74,8 +80,9 @@ pub async fn run(broker: Arc<Broker>) {
     }
 }
 
-/// Tells every open compacted log below which offset it may remove tombstones and transaction markers. `answers` holds how far the other
-/// brokers have compacted their replicas. Returns the partitions that each of those brokers should be asked about next.
+/// Tells every open compacted log below which offset it may remove tombstones and transaction
+/// markers. `answers` holds how far the other brokers have compacted their replicas. Returns the
+/// partitions that each of those brokers should be asked about next.
 fn set_tombstone_removal_limits(
     broker: &Broker,
     answers: &BTreeMap<BrokerId, CleanedOffsets>,
@@ -100,13 +107,15 @@ fn set_tombstone_removal_limits(
     wanted
 }
 
-/// The lowest offset up to which the other replicas have cleaned. `None` stands for a replica that has not answered, and counts as 0.
+/// The lowest offset up to which the other replicas have cleaned. `None` stands for a replica that
+/// has not answered, and counts as 0.
 fn lowest_cleaned_offset(cleaned: impl Iterator<Item = Option<Offset>>) -> Offset {
     let cleaned = cleaned.map(|offset| offset.unwrap_or(Offset::ZERO));
     cleaned.min().unwrap_or(Offset::MAX)
 }
 
-/// Returns the key of the partition that `log` belongs to, and the partition's replicas, including replicas that a reassignment is adding.
+/// Returns the key of the partition that `log` belongs to, and the partition's replicas, including
+/// replicas that a reassignment is adding.
 fn partition_and_replicas(image: &MetadataImage, log: LogKey) -> Option<(ReplicaKey, &[BrokerId])> {
     let key = ReplicaKey {
         topic: TopicId::new(log.log.uuid()),
@@ -116,7 +125,8 @@ fn partition_and_replicas(image: &MetadataImage, log: LogKey) -> Option<(Replica
     Some((key, &partition.replicas))
 }
 
-/// Asks `peer` up to which offset it has compacted each partition in `keys`. Partitions without a successful answer are omitted.
+/// Asks `peer` up to which offset it has compacted each partition in `keys`. Partitions without a
+/// successful answer are omitted.
 async fn ask_peer_for_cleaned_offsets(
     broker: &Broker,
     peer: BrokerId,

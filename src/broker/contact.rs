@@ -1,13 +1,16 @@
-//! Decides whether a broker may still assume that it leads its partitions, based on what it hears from other nodes (decision 0016).
+//! Decides whether a broker may still assume that it leads its partitions, based on what it hears
+//! from other nodes (decision 0016).
 //!
-//! - A broker with *outdated* metadata refuses writes and does not serve committed offsets (invariant N1).
-//! - The metadata are outdated if the controller's answers show that the broker no longer receives metadata changes. They are also outdated
-//!   if another node has newer metadata in which the broker is fenced.
+//! - A broker with *outdated* metadata refuses writes and does not serve committed offsets
+//!   (invariant N1).
+//! - The metadata are outdated if the controller's answers show that the broker no longer receives
+//!   metadata changes. They are also outdated if another node has newer metadata in which the
+//!   broker is fenced.
 //! - A broker that merely cannot reach the controller keeps serving.
-//! - While the whole process is paused, its partitions may get new leaders. After a pause, requests therefore wait briefly for the
-//!   controller's next answer.
-//! - The broker detects a pause as a gap between regular readings of the monotonic clock. It cannot detect a suspension that also stops
-//!   that clock.
+//! - While the whole process is paused, its partitions may get new leaders. After a pause, requests
+//!   therefore wait briefly for the controller's next answer.
+//! - The broker detects a pause as a gap between regular readings of the monotonic clock. It cannot
+//!   detect a suspension that also stops that clock.
 
 mod staleness;
 
@@ -21,15 +24,18 @@ use ottla_telemetry::clock;
 
 use staleness::Staleness;
 
-/// The broker reads the clock periodically to detect that its process was paused. It assumes a pause if the gap between two readings is at
-/// least the session timeout divided by this number. Shorter gaps are unlikely to make the broker's session expire.
+/// The broker reads the clock periodically to detect that its process was paused. It assumes a
+/// pause if the gap between two readings is at least the session timeout divided by this number.
+/// Shorter gaps are unlikely to make the broker's session expire.
 const SESSION_TIMEOUT_TO_PAUSE_THRESHOLD_RATIO: u32 = 4;
-/// To detect pauses of the process, the clock is read every `process_pause_threshold() / CLOCK_READINGS_PER_PAUSE_THRESHOLD`.
+/// To detect pauses of the process, the clock is read every
+/// `process_pause_threshold() / CLOCK_READINGS_PER_PAUSE_THRESHOLD`.
 const CLOCK_READINGS_PER_PAUSE_THRESHOLD: u32 = 3;
-/// When the process resumes after a pause, its metadata may be stale. Requests wait at most this long for the metadata to catch up.
+/// When the process resumes after a pause, its metadata may be stale. Requests wait at most this
+/// long for the metadata to catch up.
 const METADATA_CATCH_UP_WAIT_MAX: Duration = Duration::from_secs(3);
-/// After the whole process was paused, requests wait for the broker's metadata to catch up with the controller. This is their polling
-/// interval.
+/// After the whole process was paused, requests wait for the broker's metadata to catch up with the
+/// controller. This is their polling interval.
 const METADATA_CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An `Option<MonoMillis>` that threads can read and write without a lock.
@@ -63,16 +69,19 @@ pub struct Contact {
     /// The time of the last `detect_process_pause` call, for detecting pauses of the process.
     /// Unset before the broker starts and after it stops.
     last_tick: AtomicTime,
-    /// When the process last resumed from a pause. Cleared once a later heartbeat shows that the broker's metadata have caught up.
+    /// When the process last resumed from a pause. Cleared once a later heartbeat shows that the
+    /// broker's metadata have caught up.
     resumed_at: AtomicTime,
     staleness: Mutex<Staleness>,
-    /// This flag and the next one cache the results of the `Staleness` methods with the same names, so that readers need no lock.
+    /// This flag and the next one cache the results of the `Staleness` methods with the same names,
+    /// so that readers need no lock.
     is_stale: AtomicBool,
     has_unapplied_fencing: AtomicBool,
 }
 
 impl Contact {
-    /// The initial state. `session` is the time without heartbeats after which the controller fences a broker.
+    /// The initial state. `session` is the time without heartbeats after which the controller
+    /// fences a broker.
     pub(super) fn new(session: Duration) -> Self {
         Self {
             session,
@@ -85,37 +94,42 @@ impl Contact {
         }
     }
 
-    /// Records that the controller has answered the heartbeat sent at `sent`, and that the broker is not fenced.
+    /// Records that the controller has answered the heartbeat sent at `sent`, and that the broker
+    /// is not fenced.
     pub(super) fn record_confirmed_unfenced(&self, sent: MonoMillis) {
         self.confirmed_unfenced_at.set(Some(sent));
     }
 
-    /// Whether the controller has confirmed that this broker is unfenced, in answer to a heartbeat sent within the last session timeout.
-    /// Also `true` before the first such confirmation.
+    /// Whether the controller has confirmed that this broker is unfenced, in answer to a heartbeat
+    /// sent within the last session timeout. Also `true` before the first such confirmation.
     ///
-    /// A node that is not a broker sends no heartbeats, so the controller's answers to its other calls count instead.
+    /// A node that is not a broker sends no heartbeats, so the controller's answers to its other
+    /// calls count instead.
     pub(super) fn has_controller(&self, now: MonoMillis) -> bool {
         let heard = self.confirmed_unfenced_at.get();
         heard.is_none_or(|sent| now.since(sent) < self.session)
     }
 
-    /// Whether the controller's answers show that this broker's metadata no longer advance. This is reported to the operator.
+    /// Whether the controller's answers show that this broker's metadata no longer advance. This is
+    /// reported to the operator.
     pub fn is_stale(&self) -> bool {
         self.is_stale.load(Ordering::Relaxed)
     }
 
-    /// Whether another node has reported this broker as fenced, in a metadata version that this broker has not applied yet.
+    /// Whether another node has reported this broker as fenced, in a metadata version that this
+    /// broker has not applied yet.
     pub(super) fn has_unapplied_fencing(&self) -> bool {
         self.has_unapplied_fencing.load(Ordering::Relaxed)
     }
 
-    /// Whether this broker's metadata are too outdated to act on. This is the case if they have stopped advancing, or if the broker has
-    /// been fenced and its metadata do not show that yet.
+    /// Whether this broker's metadata are too outdated to act on. This is the case if they have
+    /// stopped advancing, or if the broker has been fenced and its metadata do not show that yet.
     pub(super) fn has_outdated_metadata(&self) -> bool {
         self.is_stale() || self.has_unapplied_fencing()
     }
 
-    /// Sets whether this node is *deaf*: other nodes answer its calls, but none of their calls reach it.
+    /// Sets whether this node is *deaf*: other nodes answer its calls, but none of their calls
+    /// reach it.
     pub fn set_deaf(&self, is_deaf: bool) {
         self.update_staleness(|staleness| staleness.set_unreachable(is_deaf));
     }
@@ -125,8 +139,9 @@ impl Contact {
         self.update_staleness(|staleness| staleness.record_applied_version(version));
     }
 
-    /// Called after a heartbeat, to detect that this broker's metadata has stopped advancing (`is_stale`). `own` is this broker's metadata
-    /// version, and `controllers` is the controller's.
+    /// Called after a heartbeat, to detect that this broker's metadata has stopped advancing
+    /// (`is_stale`). `own` is this broker's metadata version, and `controllers` is the
+    /// controller's.
     pub(super) fn record_heartbeat_versions(
         &self,
         now: MonoMillis,
@@ -138,7 +153,8 @@ impl Contact {
         });
     }
 
-    /// Records another node's report that this broker is fenced. `version` is the version of that node's metadata.
+    /// Records another node's report that this broker is fenced. `version` is the version of that
+    /// node's metadata.
     pub(super) fn record_fenced_in_version(&self, version: ImageVersion) {
         self.update_staleness(|staleness| staleness.record_fenced_in_version(version));
     }
@@ -161,19 +177,22 @@ impl Contact {
             .max(Duration::from_millis(1))
     }
 
-    /// Records a periodic clock reading. Returns whether the gap since the previous reading shows that the process was paused.
+    /// Records a periodic clock reading. Returns whether the gap since the previous reading shows
+    /// that the process was paused.
     pub(super) fn detect_process_pause(&self, now: MonoMillis) -> bool {
         let is_pause = self.was_paused_since_last_tick(now);
         if is_pause {
-            // Set `resumed_at` first, so that a thread that sees the new `last_tick` also sees that there was a pause.
+            // Set `resumed_at` first, so that a thread that sees the new `last_tick` also sees that
+            // there was a pause.
             self.resumed_at.set(Some(now));
         }
         self.last_tick.set(Some(now));
         is_pause
     }
 
-    /// Turns off the detection of process pauses. Call this when the periodic calls to `detect_process_pause` stop.
-    /// Otherwise the time since the last of those calls would be mistaken for a pause.
+    /// Turns off the detection of process pauses. Call this when the periodic calls to
+    /// `detect_process_pause` stop. Otherwise the time since the last of those calls would be
+    /// mistaken for a pause.
     pub(super) fn stop_pause_detection(&self) {
         self.last_tick.set(None);
     }
@@ -183,22 +202,24 @@ impl Contact {
         looked.is_some_and(|at| now.since(at) >= self.process_pause_threshold())
     }
 
-    /// Records that the broker's metadata have caught up with the controller's, as of the response to a heartbeat. `sent` is when that
-    /// heartbeat was sent. If the process has been paused, only a heartbeat sent after the pause shows that the broker is up to date.
+    /// Records that the broker's metadata have caught up with the controller's, as of the response
+    /// to a heartbeat. `sent` is when that heartbeat was sent. If the process has been paused, only
+    /// a heartbeat sent after the pause shows that the broker is up to date.
     pub(super) fn record_caught_up(&self, sent: MonoMillis) {
         if self.resumed_at.get().is_some_and(|woke| woke <= sent) {
             self.resumed_at.set(None);
         }
     }
 
-    /// Whether the process has just resumed from a pause, and the broker's metadata are not yet known to have caught up.
+    /// Whether the process has just resumed from a pause, and the broker's metadata are not yet
+    /// known to have caught up.
     pub(super) fn is_catching_up_after_pause(&self, now: MonoMillis) -> bool {
         let is_recent = |woke| now.since(woke) < METADATA_CATCH_UP_WAIT_MAX;
         self.was_paused_since_last_tick(now) || self.resumed_at.get().is_some_and(is_recent)
     }
 
-    /// If the process has just resumed from a pause, waits until the broker has caught up with the controller's metadata, for at most
-    /// [`METADATA_CATCH_UP_WAIT_MAX`].
+    /// If the process has just resumed from a pause, waits until the broker has caught up with the
+    /// controller's metadata, for at most [`METADATA_CATCH_UP_WAIT_MAX`].
     pub(super) async fn await_catch_up_after_pause(&self) {
         let start = clock::mono();
         let mut now = start;
@@ -270,7 +291,8 @@ mod tests {
         assert!(!contact.is_catching_up_after_pause(at(9_001)));
     }
 
-    /// Regression: if a broker's process was paused and could not reach a controller afterwards, it never acknowledged a write again.
+    /// Regression: if a broker's process was paused and could not reach a controller afterwards, it
+    /// never acknowledged a write again.
     #[test]
     fn the_wait_after_a_process_pause_times_out_if_no_controller_answers() {
         let contact = contact();

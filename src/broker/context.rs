@@ -1,6 +1,8 @@
-//! The context that a handler receives with each request: the broker, the connection and the request's header.
+//! The context that a handler receives with each request: the broker, the connection and the
+//! request's header.
 //!
-//! A context is made for each request and is cheap to clone. A context never leaves its thread, so a handler's future need not be `Send`.
+//! A context is made for each request and is cheap to clone. A context never leaves its thread, so
+//! a handler's future need not be `Send`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -32,7 +34,8 @@ use super::quota::{Allowance, is_exempt_from_quotas};
 use super::read_only;
 use super::reply::{CloseReason, FileSlice, Holding, Reply, Response};
 
-/// How long a request without a timeout field waits for the controller. It equals Kafka's default `request.timeout.ms`.
+/// How long a request without a timeout field waits for the controller. It equals Kafka's default
+/// `request.timeout.ms`.
 pub(crate) const REQUEST_TIMEOUT_MS: i32 = 30_000;
 
 /// The client's identity, and the state that the requests of one connection share.
@@ -44,13 +47,16 @@ pub struct ConnectionContext {
     pub peer: SocketAddr,
     /// The principal as which the client's requests are authorized.
     pub principal: Arc<str>,
-    /// Whether another broker forwarded this connection's requests on behalf of a client. A forwarded request is not forwarded again.
+    /// Whether another broker forwarded this connection's requests on behalf of a client. A
+    /// forwarded request is not forwarded again.
     pub is_forwarded: bool,
-    /// Whether the client has connected to the quorum's listener, where it expects a controller and not a broker.
+    /// Whether the client has connected to the quorum's listener, where it expects a controller and
+    /// not a broker.
     pub is_to_quorum: bool,
     /// State from the connection's earlier requests.
     pub learned: Learned,
-    /// The connection's quota state. It is shared, because expensive requests are handled on other threads.
+    /// The connection's quota state. It is shared, because expensive requests are handled on other
+    /// threads.
     pub allowance: Arc<Allowance>,
 }
 
@@ -82,39 +88,49 @@ pub struct Learned {
     pub(crate) is_java: Cell<bool>,
     /// Whether the client's batches get an [`OrderGuard`](ottla_replica::request::OrderGuard).
     pub(crate) needs_order_guard: Cell<bool>,
-    /// `Some` during a dry run of a handler, which only checks the request's authorization (see the module `rehearsal`). The `AtomicBool`
-    /// becomes true when an ACL check fails.
+    /// `Some` during a dry run of a handler, which only checks the request's authorization (see the
+    /// module `rehearsal`). The `AtomicBool` becomes true when an ACL check fails.
     pub(crate) rehearsal: Option<Arc<std::sync::atomic::AtomicBool>>,
     /// The name and version of the client's software, if the client has sent them.
     pub(crate) software: RefCell<Option<(String, String)>>,
-    /// Dropped with the connection, so a weak reference to it shows whether the connection is still open.
+    /// Dropped with the connection, so a weak reference to it shows whether the connection is still
+    /// open.
     pub(crate) alive: Arc<()>,
     /// Whether the last fetch came from a follower.
     pub(crate) is_follower: Cell<bool>,
-    /// How many of the connection's next log reads go straight to the thread pool, because a recent read needed the disk.
+    /// How many of the connection's next log reads go straight to the thread pool, because a recent
+    /// read needed the disk.
     pub(crate) cold_fetches: Cell<u8>,
-    /// A cache of the partitions in the connection's last `Fetch` request, for clients that do not use fetch sessions.
+    /// A cache of the partitions in the connection's last `Fetch` request, for clients that do not
+    /// use fetch sessions.
     pub(crate) last_fetch: LastFetchCache,
-    /// The share sessions that were opened over this connection. The sessions are closed when the connection closes.
+    /// The share sessions that were opened over this connection. The sessions are closed when the
+    /// connection closes.
     pub(crate) share_sessions: RefCell<Vec<Arc<crate::share::session::CloseSessionOnDrop>>>,
-    /// A cache for `Produce`: the last request's client id, and the account that tracks the memory of that client's producer state.
+    /// A cache for `Produce`: the last request's client id, and the account that tracks the memory
+    /// of that client's producer state.
     pub(crate) producer: RefCell<Option<(String, Holder)>>,
-    /// For each partition, the batch from this connection that is to open a transaction there. The producer's later batches must not be
-    /// appended before it. The entry is removed once a transactional batch for the partition has succeeded, or has failed with a
-    /// non-retriable error.
+    /// For each partition, the batch from this connection that is to open a transaction there. The
+    /// producer's later batches must not be appended before it. The entry is removed once a
+    /// transactional batch for the partition has succeeded, or has failed with a non-retriable
+    /// error.
     pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, UnconfirmedBatch>>,
-    /// For each partition, the first batch that must be sent again because the schema registry was unavailable.
+    /// For each partition, the first batch that must be sent again because the schema registry was
+    /// unavailable.
     pub(crate) first_unchecked: RefCell<BTreeMap<ReplicaKey, UnconfirmedBatch>>,
 }
 
-/// A batch that the producer may have to resend. The producer's later batches must not be appended before this batch.
+/// A batch that the producer may have to resend. The producer's later batches must not be appended
+/// before this batch.
 #[derive(Clone, Debug)]
 pub(crate) struct UnconfirmedBatch {
-    /// A later batch has to wait for this one only if it has the same producer id, producer epoch and leader epoch. The leader epoch
-    /// is compared because, after a change of leader, the producer may have resent this batch to another broker.
+    /// A later batch has to wait for this one only if it has the same producer id, producer epoch
+    /// and leader epoch. The leader epoch is compared because, after a change of leader, the
+    /// producer may have resent this batch to another broker.
     pub(crate) writer: (ProducerId, ProducerEpoch, LeaderEpoch),
     pub(crate) sequence: Sequence,
-    /// A handle for awaiting the result of the batch's `Produce` request. Set once the batch is submitted to its partition.
+    /// A handle for awaiting the result of the batch's `Produce` request. Set once the batch is
+    /// submitted to its partition.
     pub(crate) request: Weak<crate::wait::PendingResults>,
 }
 
@@ -142,10 +158,11 @@ pub struct Context {
     pub correlation_id: i32,
     /// The client id from the request's header.
     pub client_id: Option<Rc<str>>,
-    /// Set if forwarding the request to the controller has failed. The local handler then reports this error instead of retrying.
+    /// Set if forwarding the request to the controller has failed. The local handler then reports
+    /// this error instead of retrying.
     pub(crate) forward_error: Option<ControllerError>,
-    /// The request's reservation in the memory budget for requests. Code that keeps the request's bytes after the response must also keep a
-    /// clone of the reservation.
+    /// The request's reservation in the memory budget for requests. Code that keeps the request's
+    /// bytes after the response must also keep a clone of the reservation.
     pub(crate) holding: Option<Holding>,
 }
 
@@ -178,19 +195,21 @@ impl Context {
         }
     }
 
-    /// Whether the request has the client id of the `ottla` CLI and console. Any client can send this id, so it grants no permission.
+    /// Whether the request has the client id of the `ottla` CLI and console. Any client can send
+    /// this id, so it grants no permission.
     pub(crate) fn has_ottla_client_id(&self) -> bool {
         self.client_id.as_deref() == Some(OWN_CLIENT_ID)
     }
 
-    /// Whether a node made the request on its own behalf, for example for a mirror. Such requests have the peer port 0. The principal alone
-    /// does not show this, because an operator who uses `--secret-file` has a node's principal too.
+    /// Whether a node made the request on its own behalf, for example for a mirror. Such requests
+    /// have the peer port 0. The principal alone does not show this, because an operator who uses
+    /// `--secret-file` has a node's principal too.
     pub(crate) fn is_internal_request(&self) -> bool {
         principal::is_node(&self.connection.principal) && self.connection.peer.port() == 0
     }
 
-    /// Identifies the client, so that a coordinator can count the state that this request creates against the client's memory limit. `None`
-    /// for a request that a node made on its own behalf.
+    /// Identifies the client, so that a coordinator can count the state that this request creates
+    /// against the client's memory limit. `None` for a request that a node made on its own behalf.
     pub(crate) fn client_identity_for_memory_limit(&self) -> Option<Caller> {
         let connection = &self.connection;
         let client_id = self.client_id.as_deref().unwrap_or_default();
@@ -204,7 +223,8 @@ impl Context {
         (!self.is_internal_request()).then(caller)
     }
 
-    /// The account to which memory held for this client is charged (`client.state.max.bytes`). This takes a lock.
+    /// The account to which memory held for this client is charged (`client.state.max.bytes`). This
+    /// takes a lock.
     pub(crate) fn memory_account(&self) -> Holder {
         let client_id = self.client_id.as_deref().unwrap_or_default();
         let holdings = &self.broker.replicas.counters().holdings;
@@ -215,8 +235,9 @@ impl Context {
         )
     }
 
-    /// Waits for the controller's `answer` for up to `timeout_ms`. Fails at once if the cluster is read-only and refuses this request, or
-    /// if forwarding the request to the controller has already failed.
+    /// Waits for the controller's `answer` for up to `timeout_ms`. Fails at once if the cluster is
+    /// read-only and refuses this request, or if forwarding the request to the controller has
+    /// already failed.
     pub(crate) async fn await_controller<T>(
         &self,
         timeout_ms: i32,
@@ -248,7 +269,8 @@ impl Context {
         self.respond_in_version(self.version, files, body)
     }
 
-    /// Like `respond_with_files`, but encodes the response in `version` instead of the request's version.
+    /// Like `respond_with_files`, but encodes the response in `version` instead of the request's
+    /// version.
     pub(crate) fn respond_in_version(
         &self,
         version: i16,
@@ -287,14 +309,15 @@ impl Context {
         }
     }
 
-    /// The quota throttle time for this response: how long the client must wait before its next request.
+    /// The quota throttle time for this response: how long the client must wait before its next
+    /// request.
     fn throttle_time(&self) -> Option<Duration> {
         let is_replication = self.api == ApiKey::Fetch && self.connection.learned.is_follower.get();
         if is_replication || is_exempt_from_quotas(self.api) {
             return None;
         }
-        // A charge of 0 uses no quota, but brings the throttle time up to date. This request's real duration is charged after the response,
-        // so it delays the next request.
+        // A charge of 0 uses no quota, but brings the throttle time up to date. This request's real
+        // duration is charged after the response, so it delays the next request.
         self.quota_meter()
             .charge_and_throttle(QuotaKey::RequestPercentage, 0.0);
         self.connection.allowance.remaining_throttle()

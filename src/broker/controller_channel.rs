@@ -1,11 +1,15 @@
 //! Sends this broker's own requests, and those that it forwards for clients, to the controller.
 //!
-//! The controller is the quorum's leader, so its id and address come from this node's view of the quorum. If that view is out of date,
-//! the node that receives the call refuses it, and may name the current leader.
+//! The controller is the quorum's leader, so its id and address come from this node's view of the
+//! quorum. If that view is out of date, the node that receives the call refuses it, and may name
+//! the current leader.
 //!
-//! - If this node is the controller, its broker's calls are still encoded and passed to `ControllerService`, like calls from other nodes.
-//! - A call that reached no controller is retried until its timeout. A call that may have had an effect is not retried.
-//! - The connections run on the quorum's Tokio runtime, so that one busy data core cannot delay the calls of other threads.
+//! - If this node is the controller, its broker's calls are still encoded and passed to
+//!   `ControllerService`, like calls from other nodes.
+//! - A call that reached no controller is retried until its timeout. A call that may have had an
+//!   effect is not retried.
+//! - The connections run on the quorum's Tokio runtime, so that one busy data core cannot delay the
+//!   calls of other threads.
 
 use std::error::Error;
 use std::fmt;
@@ -35,13 +39,16 @@ use super::members;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
 /// How often a pending call checks whether the quorum's leader has changed.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a forwarded request keeps waiting for the old leader's answer after the quorum's leader has changed. An answer may still
-/// come, because the request itself may have caused the change, as `TransferQuorum` does.
+/// How long a forwarded request keeps waiting for the old leader's answer after the quorum's leader
+/// has changed. An answer may still come, because the request itself may have caused the change, as
+/// `TransferQuorum` does.
 const RESPONSE_TIMEOUT_AFTER_LEADER_CHANGE: Duration = Duration::from_secs(2);
-/// The value of `Inner::leader_hint` when no `NotController` answer has suggested a leader to try next.
+/// The value of `Inner::leader_hint` when no `NotController` answer has suggested a leader to try
+/// next.
 const NO_LEADER_HINT: i32 = -1;
 
-/// The class of a call to another node. Each class has its own connection, so a slow call does not block calls of other classes.
+/// The class of a call to another node. Each class has its own connection, so a slow call does not
+/// block calls of other classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CarryClass {
     /// The broker's own requests, such as its registration, heartbeats and ISR changes.
@@ -50,9 +57,11 @@ pub enum CarryClass {
     Admin,
     /// Requests to partition leaders that are made to compute consumer lag.
     Backlog,
-    /// Kafka requests that this node passes to a chosen node, which need not be the controller. The web console is one sender.
+    /// Kafka requests that this node passes to a chosen node, which need not be the controller. The
+    /// web console is one sender.
     Relay,
-    /// Requests that change the quorum's voters or its leader. They can take as long as an election.
+    /// Requests that change the quorum's voters or its leader. They can take as long as an
+    /// election.
     QuorumOrder,
 }
 
@@ -85,7 +94,8 @@ pub trait Carry: fmt::Debug + Send + Sync {
 /// Why the controller did not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unanswered {
-    /// No controller was reached before the timeout, or before this node began to shut down. The request had no effect.
+    /// No controller was reached before the timeout, or before this node began to shut down. The
+    /// request had no effect.
     #[error("the controller is unreachable")]
     NoController,
     /// This node is the controller, so it must handle the client's request itself.
@@ -97,7 +107,8 @@ pub enum Unanswered {
     /// The call exceeds the maximum frame size, and was not sent.
     #[error("the request is too large to be sent to the controller")]
     TooLarge,
-    /// This node's metadata differ from the controller's at the same version, so the node must exit.
+    /// This node's metadata differ from the controller's at the same version, so the node must
+    /// exit.
     #[error(
         "the metadata of this node differ from those of the controller, probably because a data directory was restored from a \
          backup. To keep this node's metadata, stop all nodes and replace the directory `raft` of the others with a copy of this \
@@ -111,7 +122,8 @@ pub enum Unanswered {
 pub struct Answered {
     /// The version of the controller's metadata when it answered.
     pub version: ImageVersion,
-    /// The encoded response. It includes the response header for a forwarded client request, but not for the broker's own request.
+    /// The encoded response. It includes the response header for a forwarded client request, but
+    /// not for the broker's own request.
     pub body: Vec<u8>,
 }
 
@@ -140,15 +152,16 @@ struct Inner {
     /// This process's broker epoch, once it has registered.
     registration: watch::Sender<Option<BrokerEpoch>>,
     runtime: Handle,
-    /// The quorum leader named in the last `NotController` answer, or `NO_LEADER_HINT`. The next attempt to call the controller reads and
-    /// clears it.
+    /// The quorum leader named in the last `NotController` answer, or `NO_LEADER_HINT`. The next
+    /// attempt to call the controller reads and clears it.
     leader_hint: AtomicI32,
     /// A counter for trying the quorum's members in rotation while no leader is known.
     rotation: AtomicUsize,
     is_stopping: AtomicBool,
 }
 
-/// The contents of a call to the controller. Each attempt adds an envelope with the sender, the addressee and the metadata version.
+/// The contents of a call to the controller. Each attempt adds an envelope with the sender, the
+/// addressee and the metadata version.
 enum Call {
     Broker {
         api_key: i16,
@@ -159,7 +172,8 @@ enum Call {
 }
 
 impl ControllerChannel {
-    /// Creates the channel. `service` answers the calls while this node is the controller, and all calls run on `runtime`.
+    /// Creates the channel. `service` answers the calls while this node is the controller, and all
+    /// calls run on `runtime`.
     pub fn new(
         service: ControllerService,
         quorum: Arc<dyn QuorumView>,
@@ -179,8 +193,8 @@ impl ControllerChannel {
         }))
     }
 
-    /// From now on, calls fail without retrying if they reach no controller. Call this at shutdown, when too few nodes may be left to elect
-    /// a controller.
+    /// From now on, calls fail without retrying if they reach no controller. Call this at shutdown,
+    /// when too few nodes may be left to elect a controller.
     pub fn stop(&self) {
         self.0.is_stopping.store(true, Ordering::Relaxed);
     }
@@ -190,10 +204,12 @@ impl ControllerChannel {
         self.0.registration.clone()
     }
 
-    /// Sends one of this broker's own requests to the controller. The request and the response use the API's newest version.
+    /// Sends one of this broker's own requests to the controller. The request and the response use
+    /// the API's newest version.
     ///
     /// # Errors
-    /// [`Unanswered`] if the request cannot be sent, or the controller gives no usable answer within the timeout `within`.
+    /// [`Unanswered`] if the request cannot be sent, or the controller gives no usable answer
+    /// within the timeout `within`.
     pub async fn ask<R: ControllerRequest>(
         &self,
         request: &R,
@@ -214,7 +230,8 @@ impl ControllerChannel {
     /// Forwards a client's request to the controller.
     ///
     /// # Errors
-    /// [`Unanswered`] if the controller gives no usable answer in time. `Unanswered::Mine` means that this node is the controller.
+    /// [`Unanswered`] if the controller gives no usable answer in time. `Unanswered::Mine` means
+    /// that this node is the controller.
     pub async fn forward(
         &self,
         request: ClientRequest,
@@ -223,8 +240,8 @@ impl ControllerChannel {
         self.spawn_call(Call::Forward(request), within).await
     }
 
-    /// Sends an encoded `RelayCall` to the node `to`, and returns the answer. Returns `None` if `to` is not a member of the quorum, or if
-    /// the call fails or times out.
+    /// Sends an encoded `RelayCall` to the node `to`, and returns the answer. Returns `None` if
+    /// `to` is not a member of the quorum, or if the call fails or times out.
     pub(crate) async fn relay(
         &self,
         to: BrokerId,
@@ -361,7 +378,8 @@ impl Inner {
                 Ok(AttemptOutcome::Retry)
             }
             Ok(Answer::Diverged) => Err(Unanswered::Diverged),
-            // The controller cannot answer, or this release cannot decode its answer. A retry would have the same result.
+            // The controller cannot answer, or this release cannot decode its answer. A retry would
+            // have the same result.
             Ok(Answer::Unanswerable) | Err(_) => Err(Unanswered::OutcomeUnknown),
         }
     }
@@ -370,13 +388,15 @@ impl Inner {
     ///
     /// 1. The leader named in the last `NotController` answer.
     /// 2. The leader that this node knows.
-    /// 3. The other members, in rotation. A node that was removed from the quorum needs this, because it no longer learns of new leaders.
+    /// 3. The other members, in rotation. A node that was removed from the quorum needs this,
+    ///    because it no longer learns of new leaders.
     fn choose_target(&self) -> Option<Target> {
         let metrics = self.quorum.metrics();
         let hint = self.leader_hint.swap(NO_LEADER_HINT, Ordering::Relaxed);
         let hint = u64::try_from(hint).ok().map(NodeId);
         let is_other = |node: &NodeId| *node != metrics.node;
-        // Choose this node only if it is a voter: a leader that was removed from the quorum still considers itself the leader.
+        // Choose this node only if it is a voter: a leader that was removed from the quorum still
+        // considers itself the leader.
         let can_lead = |node: &NodeId| is_other(node) || metrics.voters.contains_key(node);
         let anybody = || {
             let members = metrics.voters.keys().chain(metrics.observers.keys());
@@ -402,11 +422,13 @@ impl Inner {
         Some(Target { leader, peer })
     }
 
-    /// Waits until this node learns of a new quorum leader other than `asked`, the node to which the call was sent. For a forwarded
-    /// request, it then waits another `RESPONSE_TIMEOUT_AFTER_LEADER_CHANGE`, so that the former leader can still answer.
+    /// Waits until this node learns of a new quorum leader other than `asked`, the node to which
+    /// the call was sent. For a forwarded request, it then waits another
+    /// `RESPONSE_TIMEOUT_AFTER_LEADER_CHANGE`, so that the former leader can still answer.
     async fn wait_for_leader_change(&self, asked: BrokerId, class: CarryClass) {
-        // `known` is the leader that this node knows now. It may already differ from `asked`, if a better informed node suggested
-        // `asked`. That is not a leader change, so wait for a leader that is neither of the two.
+        // `known` is the leader that this node knows now. It may already differ from `asked`, if a
+        // better informed node suggested `asked`. That is not a leader change, so wait for a leader
+        // that is neither of the two.
         let known = self.quorum.leader();
         loop {
             tokio::time::sleep(LEADER_CHECK_INTERVAL).await;

@@ -1,9 +1,12 @@
-//! Serves the brokers' calls while this node is the controller. It decodes each call into a command, and encodes the result.
+//! Serves the brokers' calls while this node is the controller. It decodes each call into a
+//! command, and encodes the result.
 //!
-//! - A call is refused if it comes from another cluster, if it is addressed to another node, or if this node does not lead the quorum.
-//! - If the sender and this node have different metadata at the same version, their Raft logs have diverged, and the sender must exit
-//!   (invariant M1).
-//! - The controller decides whether a command is accepted. This module only translates to and from the protocol.
+//! - A call is refused if it comes from another cluster, if it is addressed to another node, or if
+//!   this node does not lead the quorum.
+//! - If the sender and this node have different metadata at the same version, their Raft logs have
+//!   diverged, and the sender must exit (invariant M1).
+//! - The controller decides whether a command is accepted. This module only translates to and from
+//!   the protocol.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock, Weak};
@@ -58,7 +61,8 @@ struct Inner {
 
 /// Finds out which process runs at the address of a member of the quorum.
 pub trait Processes: Send + Sync {
-    /// Returns the incarnation id (unique to each process start) of the process at `node`'s address, or `None` if it cannot be obtained.
+    /// Returns the incarnation id (unique to each process start) of the process at `node`'s
+    /// address, or `None` if it cannot be obtained.
     fn find(
         self: Arc<Self>,
         node: BrokerId,
@@ -70,7 +74,8 @@ pub trait Processes: Send + Sync {
 pub struct Served {
     /// The body of the answer.
     pub bytes: Vec<u8>,
-    /// The calling broker and its epoch, if the controller has just accepted its registration or heartbeat.
+    /// The calling broker and its epoch, if the controller has just accepted its registration or
+    /// heartbeat.
     pub broker: Option<(BrokerId, BrokerEpoch)>,
 }
 
@@ -110,14 +115,16 @@ impl ControllerService {
         }))
     }
 
-    /// Gives the controller a way to find out which process runs at a node's address. The controller uses it to tell a restarted broker
-    /// from a second process that runs on a clone of that broker's disks.
+    /// Gives the controller a way to find out which process runs at a node's address. The
+    /// controller uses it to tell a restarted broker from a second process that runs on a clone of
+    /// that broker's disks.
     pub fn find_processes_with(&self, processes: Weak<dyn Processes>) {
         let _ = self.0.processes.set(processes);
     }
 
-    /// Refuses the registration of a process that runs on a clone of a registered broker's disks. A clone has the broker's directory ids,
-    /// just like a restarted broker. To tell them apart, the controller checks which process answers at the node's quorum address.
+    /// Refuses the registration of a process that runs on a clone of a registered broker's disks. A
+    /// clone has the broker's directory ids, just like a restarted broker. To tell them apart, the
+    /// controller checks which process answers at the node's quorum address.
     async fn refuse_cloned_broker(&self, command: &RegisterBroker) -> Result<(), ErrorCode> {
         let has_same_disk = self
             .0
@@ -157,13 +164,15 @@ impl ControllerService {
         &self.0.metadata
     }
 
-    /// Asks the controller to check whether the process of `broker` has died. Call this when the broker's connection has closed.
+    /// Asks the controller to check whether the process of `broker` has died. Call this when the
+    /// broker's connection has closed.
     pub fn suspect(&self, broker: BrokerId, epoch: BrokerEpoch) {
         self.0.controller.suspect(broker, epoch);
     }
 
-    /// Checks that a call is meant for this cluster and node, that this node is the controller, and that the sender's metadata have not
-    /// diverged. Returns the refusal to send, or `None` if the checks pass.
+    /// Checks that a call is meant for this cluster and node, that this node is the controller, and
+    /// that the sender's metadata have not diverged. Returns the refusal to send, or `None` if the
+    /// checks pass.
     pub fn refusal(&self, envelope: &Envelope) -> Option<Answer<'static>> {
         if envelope.cluster != self.0.cluster || envelope.addressee != self.0.node.get() {
             return Some(Answer::Stranger);
@@ -195,7 +204,8 @@ impl ControllerService {
         })
     }
 
-    /// Answers a request that a broker sends on its own behalf, such as a heartbeat. Forwarded client requests are handled elsewhere.
+    /// Answers a request that a broker sends on its own behalf, such as a heartbeat. Forwarded
+    /// client requests are handled elsewhere.
     pub async fn answer(&self, body: &[u8]) -> Served {
         let call = match BrokerCall::decode(body) {
             Ok(call) => call,
@@ -368,17 +378,18 @@ impl ControllerService {
                     ..BrokerHeartbeatResponse::default()
                 },
             )),
-            // The broker is unknown or is registered with another epoch. `StaleBrokerEpoch` tells the broker to register again.
+            // The broker is unknown or is registered with another epoch. `StaleBrokerEpoch` tells
+            // the broker to register again.
             Ok(Err(_)) => refused(ErrorCode::StaleBrokerEpoch),
             Err(code) => refused(code),
         }
     }
 
-    /// Tells the controller which of a broker's directories are full or cordoned, if the heartbeat shows a change. If the report fails, the
-    /// next heartbeat causes a retry.
+    /// Tells the controller which of a broker's directories are full or cordoned, if the heartbeat
+    /// shows a change. If the report fails, the next heartbeat causes a retry.
     ///
-    /// Storing the report needs a write to the Raft log, which can fail on a full disk. The report is kept out of the `Heartbeat` command
-    /// so that heartbeats succeed even then.
+    /// Storing the report needs a write to the Raft log, which can fail on a full disk. The report
+    /// is kept out of the `Heartbeat` command so that heartbeats succeed even then.
     async fn report_full_and_cordoned_dirs(
         &self,
         broker: BrokerId,
@@ -508,8 +519,8 @@ impl ControllerService {
     }
 }
 
-/// Returns `NotController` as the outer error, so that the calling broker tries another node. Any other error becomes a Kafka error code in
-/// the inner result.
+/// Returns `NotController` as the outer error, so that the calling broker tries another node. Any
+/// other error becomes a Kafka error code in the inner result.
 fn classify_controller_error<T>(
     answer: Result<T, ControllerError>,
 ) -> Result<Result<T, ErrorCode>, CallRefusal> {
@@ -651,7 +662,8 @@ fn reply_to_unanswerable_call() -> Served {
     }
 }
 
-/// Encodes `answer`, or encodes `Unanswerable` instead if `answer` would exceed the maximum frame size.
+/// Encodes `answer`, or encodes `Unanswerable` instead if `answer` would exceed the maximum frame
+/// size.
 pub fn encode(answer: &Answer<'_>) -> Vec<u8> {
     let encoded = answer.encode().or_else(|_| Answer::Unanswerable.encode());
     encoded.unwrap_or_default()

@@ -1,5 +1,6 @@
-//! Applies this broker's `cordoned.log.dirs`, which lists the directories that should get no new replicas. Only the broker can translate
-//! the paths into directory ids, so the broker reports the ids to the controller in its heartbeats.
+//! Applies this broker's `cordoned.log.dirs`, which lists the directories that should get no new
+//! replicas. Only the broker can translate the paths into directory ids, so the broker reports the
+//! ids to the controller in its heartbeats.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use ottla_storage::DirectoryId;
 
 use crate::Broker;
 
-/// How long a request that changes `cordoned.log.dirs` waits for the cordoned directories to appear in the metadata.
+/// How long a request that changes `cordoned.log.dirs` waits for the cordoned directories to appear
+/// in the metadata.
 const CORDON_PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn configured_cordoned_dirs(broker: &Broker, image: &MetadataImage) -> Vec<DirectoryId> {
@@ -20,7 +22,8 @@ fn configured_cordoned_dirs(broker: &Broker, image: &MetadataImage) -> Vec<Direc
     cordoned.map(|dir| dir.id()).collect()
 }
 
-/// Applies `cordoned.log.dirs`. Call it after the broker's settings or the feature level have changed.
+/// Applies `cordoned.log.dirs`. Call it after the broker's settings or the feature level have
+/// changed.
 pub(crate) fn apply_cordoned_dirs_setting(broker: &Broker, image: &MetadataImage) {
     let cordoned = configured_cordoned_dirs(broker, image);
     if cordoned.is_empty() && broker.replicas.cordoned().is_empty() {
@@ -36,8 +39,9 @@ pub(crate) fn apply_cordoned_dirs_setting(broker: &Broker, image: &MetadataImage
     broker.replicas.set_cordoned(cordoned);
 }
 
-/// Waits until the cordoned directories in the metadata match this broker's `cordoned.log.dirs`. Returns `false` on timeout. Returns `true`
-/// at once if the feature level is too low to store cordoned directories.
+/// Waits until the cordoned directories in the metadata match this broker's `cordoned.log.dirs`.
+/// Returns `false` on timeout. Returns `true` at once if the feature level is too low to store
+/// cordoned directories.
 pub(crate) async fn await_cordoned_dirs_in_metadata(broker: &Broker) -> bool {
     let mut versions = broker.metadata.versions();
     let is_pending = || {

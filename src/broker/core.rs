@@ -1,6 +1,7 @@
 //! The timers that all requests on one data core (a thread that serves connections) share.
 //!
-//! One task drives all of the thread's timers. The task sleeps until the next timer is due. If there is no timer, it waits for a new one.
+//! One task drives all of the thread's timers. The task sleeps until the next timer is due. If
+//! there is no timer, it waits for a new one.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -21,7 +22,8 @@ pub struct Core {
 }
 
 impl Core {
-    /// Creates the calling thread's state, and spawns the task that fires its timers. Call this inside the thread's `LocalSet`.
+    /// Creates the calling thread's state, and spawns the task that fires its timers. Call this
+    /// inside the thread's `LocalSet`.
     pub fn start() -> Rc<Self> {
         let core = Rc::new(Self {
             timers: RefCell::default(),

@@ -1,5 +1,6 @@
-//! Removes the throttle on replica moves between this broker's data directories once the moves have finished. The broker has to request the
-//! removal, because the controller cannot see when such moves finish.
+//! Removes the throttle on replica moves between this broker's data directories once the moves have
+//! finished. The broker has to request the removal, because the controller cannot see when such
+//! moves finish.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,17 +17,17 @@ use crate::context::ConnectionContext;
 use crate::core::Core;
 use crate::dispatch::Dispatcher;
 
-/// How often the broker checks whether replicas are still moving between its directories. Once two checks in a row find no move, the
-/// broker removes the throttle on such moves. A single check could fall between a client's requests to set the throttle and to start
-/// the moves.
+/// How often the broker checks whether replicas are still moving between its directories. Once two
+/// checks in a row find no move, the broker removes the throttle on such moves. A single check
+/// could fall between a client's requests to set the throttle and to start the moves.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Kafka's code of the config resource type `BROKER`.
 const BROKER_RESOURCE_TYPE: i8 = 4;
 /// Kafka's code of the config operation `SET`.
 const CONFIG_OPERATION_SET: i8 = 0;
 
-/// Removes the throttle on replica moves between this broker's data directories, each time that all such moves have finished.
-/// Run this task inside a `LocalSet`.
+/// Removes the throttle on replica moves between this broker's data directories, each time that all
+/// such moves have finished. Run this task inside a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     let resource = ConfigResource::Broker(broker.id);
     let core = Core::start();
@@ -37,7 +38,8 @@ pub async fn run(broker: Arc<Broker>) {
             .load()
             .move_throttle(&resource, DIRECTORY_RATE)
             .is_some();
-        // Wait until the broker has applied its first metadata image. Moves that a restart has interrupted resume only at that point.
+        // Wait until the broker has applied its first metadata image. Moves that a restart has
+        // interrupted resume only at that point.
         let has_resumed = *applied.borrow_and_update() > ImageVersion::default();
         if !(is_throttled && has_resumed) {
             if applied.changed().await.is_err() {

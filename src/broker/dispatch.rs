@@ -1,10 +1,12 @@
 //! Routes each request to the handler of its API, or forwards it to the controller.
 //!
-//! A typical handler is `async fn handle<'r>(cx: &Context, request: XRequest<'r>) -> XResponse<'r>` in `handler/x.rs`, and finds the API
-//! version in `cx.version`. The connection's later requests usually do not start until the handler has finished.
+//! A typical handler is `async fn handle<'r>(cx: &Context, request: XRequest<'r>) -> XResponse<'r>`
+//! in `handler/x.rs`, and finds the API version in `cx.version`. The connection's later requests
+//! usually do not start until the handler has finished.
 //!
-//! Produce and Fetch do their own decoding and encoding, because they must wait without blocking later requests, and must avoid
-//! copying records. Expensive requests run on [other threads](super::long_requests).
+//! Produce and Fetch do their own decoding and encoding, because they must wait without blocking
+//! later requests, and must avoid copying records. Expensive requests run on
+//! [other threads](super::long_requests).
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -93,7 +95,8 @@ impl Service for Dispatcher {
             Some(ApiKey::Fetch) if self.connection.learned.is_follower.get() => {
                 RequestKind::FollowerFetch
             }
-            // Other brokers use this request to check connectivity. Do not count it as client traffic.
+            // Other brokers use this request to check connectivity. Do not count it as client
+            // traffic.
             Some(ApiKey::ApiVersions)
                 if self.client_id.borrow().as_deref() == Some(crate::peers::CLIENT_ID) =>
             {
@@ -147,8 +150,8 @@ impl Service for Dispatcher {
 pub(super) const SIZE_PREFIX_BYTES: usize = 4;
 
 impl Dispatcher {
-    /// Handles the request `frame` and returns the response frame. Both frames are without the size prefix. Returns `None` if there is no
-    /// response, or if the response includes file ranges.
+    /// Handles the request `frame` and returns the response frame. Both frames are without the size
+    /// prefix. Returns `None` if there is no response, or if the response includes file ranges.
     pub async fn answer(&self, frame: BytesMut) -> Option<Bytes> {
         match self.start(frame).settled().await {
             Reply::Ready(response) => {
@@ -162,7 +165,8 @@ impl Dispatcher {
         }
     }
 
-    /// Handles `request` as if this connection's client had sent it in the API's newest version. Returns the response with its header.
+    /// Handles `request` as if this connection's client had sent it in the API's newest version.
+    /// Returns the response with its header.
     pub async fn ask<R: Request>(&self, request: &R) -> Option<Bytes> {
         let header = RequestHeader {
             api: R::API,
@@ -233,8 +237,8 @@ fn route(cx: Context, body: Body) -> Reply {
         && cx.broker.contact.has_outdated_metadata()
         && !cx.has_ottla_client_id()
     {
-        // Close the connection, so that the client gets current metadata from another broker. ottla's own tools are still served, so that
-        // operators can diagnose this broker.
+        // Close the connection, so that the client gets current metadata from another broker.
+        // ottla's own tools are still served, so that operators can diagnose this broker.
         Reply::Close(CloseReason::StaleMetadata)
     } else if is_for_controller(cx.api)
         && !cx.connection.is_forwarded
@@ -246,17 +250,20 @@ fn route(cx: Context, body: Body) -> Reply {
     }
 }
 
-/// Most requests of at least this size run on the threads of `LongRequestPool`. A large request can name many resources, so handling
-/// it on the data core could delay that thread's other connections.
+/// Most requests of at least this size run on the threads of `LongRequestPool`. A large request can
+/// name many resources, so handling it on the data core could delay that thread's other
+/// connections.
 const OFFLOADED_REQUEST_BYTES_MIN: usize = 8 << 10;
-/// A `JoinGroup` request of at least this size is handled in `LongRequestPool`. The threshold is low because even small requests add up
-/// to a large response: the group's leader receives the request data of every member.
+/// A `JoinGroup` request of at least this size is handled in `LongRequestPool`. The threshold is
+/// low because even small requests add up to a large response: the group's leader receives the
+/// request data of every member.
 const OFFLOADED_JOIN_GROUP_BYTES_MIN: usize = 1 << 10;
 
 pub(super) fn handle_locally(cx: Context, body: Body) -> Reply {
     if cx.api == ApiKey::CallRegistry {
-        // Run the call in the pool for long requests, because parsing a schema can be slow. Use `waiting` rather than `held`, so that the
-        // connection's later requests can start meanwhile: another broker forwards the calls of many clients over one connection.
+        // Run the call in the pool for long requests, because parsing a schema can be slow. Use
+        // `waiting` rather than `held`, so that the connection's later requests can start
+        // meanwhile: another broker forwards the calls of many clients over one connection.
         Reply::waiting(LongRequestPool::handle_request(cx, body, dispatch))
     } else if is_long_running_request(&cx, &body) {
         Reply::held(LongRequestPool::handle_request(cx, body, dispatch))
@@ -265,7 +272,8 @@ pub(super) fn handle_locally(cx: Context, body: Body) -> Reply {
     }
 }
 
-/// Whether the request should go to `LongRequestPool`, because handling it on this thread could delay other connections.
+/// Whether the request should go to `LongRequestPool`, because handling it on this thread could
+/// delay other connections.
 fn is_long_running_request(cx: &Context, body: &Body) -> bool {
     match cx.api {
         // These handlers themselves limit how long they occupy the thread.
@@ -294,8 +302,8 @@ fn is_long_running_request(cx: &Context, body: &Body) -> bool {
         | ApiKey::DeleteAcls
         | ApiKey::ReadProducers
         | ApiKey::DescribeMirrors
-        // Telemetry requests can be slow: their handlers match regular expressions, decompress payloads, and share a lock with the metrics
-        // page.
+        // Telemetry requests can be slow: their handlers match regular expressions, decompress
+        // payloads, and share a lock with the metrics page.
         | ApiKey::GetTelemetrySubscriptions
         | ApiKey::PushTelemetry => true,
         _ if body.frame.len() >= OFFLOADED_REQUEST_BYTES_MIN => true,
@@ -345,8 +353,9 @@ pub fn is_for_controller(api: ApiKey) -> bool {
     )
 }
 
-/// Whether no authorizer is configured and every client listener requires authentication. Authentication is then the only access control,
-/// and an anonymous client on the quorum's listener would bypass it.
+/// Whether no authorizer is configured and every client listener requires authentication.
+/// Authentication is then the only access control, and an anonymous client on the quorum's listener
+/// would bypass it.
 fn is_login_the_only_access_control(broker: &Broker) -> bool {
     if broker.security.access.has_authorizer() {
         return false;
@@ -359,8 +368,9 @@ fn is_login_the_only_access_control(broker: &Broker) -> bool {
             .iter()
             .all(ListenerSecurity::authenticates);
     }
-    // A controller-only node has no client listeners, so it checks the brokers' endpoints in the metadata. An endpoint does not say
-    // whether a TLS listener requires client certificates, so assume that it does.
+    // A controller-only node has no client listeners, so it checks the brokers' endpoints in the
+    // metadata. An endpoint does not say whether a TLS listener requires client certificates, so
+    // assume that it does.
     let image = broker.metadata.image();
     let plain = SecurityProtocol::Plaintext.wire_code();
     let mut endpoints = image
@@ -371,7 +381,8 @@ fn is_login_the_only_access_control(broker: &Broker) -> bool {
     endpoints.peek().is_some() && endpoints.all(|it| it.security_protocol != plain)
 }
 
-/// Whether the quorum's listener serves `api` to clients (KIP-919). The APIs that it serves need no replicas or coordinators.
+/// Whether the quorum's listener serves `api` to clients (KIP-919). The APIs that it serves need no
+/// replicas or coordinators.
 pub(crate) fn is_served_on_quorum_listener(api: ApiKey) -> bool {
     is_for_controller(api)
         || matches!(
@@ -386,15 +397,17 @@ pub(crate) fn is_served_on_quorum_listener(api: ApiKey) -> bool {
         )
 }
 
-/// Whether this node answers the request itself, although requests of its API are normally forwarded to the controller.
+/// Whether this node answers the request itself, although requests of its API are normally
+/// forwarded to the controller.
 fn is_exempt_from_forwarding(cx: &Context, body: &Body) -> bool {
     match cx.api {
         ApiKey::IncrementalAlterConfigs => {
             handler::incremental_alter_configs::changes_only_loggers(cx, body)
         }
         ApiKey::UpdateFeatures => handler::update_features::is_refused_without_forwarding(cx, body),
-        // Do not forward the following APIs if the feature level is too low for them, but refuse the request on this node. The controller
-        // may run an older release, which could not tell the client why the request fails.
+        // Do not forward the following APIs if the feature level is too low for them, but refuse
+        // the request on this node. The controller may run an older release, which could not tell
+        // the client why the request fails.
         ApiKey::ElectReplica => handler::elect_replica::is_feature_level_too_low(cx),
         ApiKey::RestoreTopic | ApiKey::PurgeTopic | ApiKey::DeferTxnMarker => {
             !cx.broker.metadata.load().supports(Feature::KeptTopics)
@@ -413,8 +426,9 @@ fn is_exempt_from_forwarding(cx: &Context, body: &Body) -> bool {
     }
 }
 
-/// Forwards a request to the controller, after validating any settings in it that name paths on this broker. If the request changes this
-/// broker's `cordoned.log.dirs`, also waits for the change to take effect.
+/// Forwards a request to the controller, after validating any settings in it that name paths on
+/// this broker. If the request changes this broker's `cordoned.log.dirs`, also waits for the change
+/// to take effect.
 async fn check_local_paths_and_forward(cx: Context, body: Body) -> Reply {
     if let Some(refusal) = handler::own_paths::refuse_unusable_paths(&cx, &body).await {
         return refusal;
@@ -424,8 +438,9 @@ async fn check_local_paths_and_forward(cx: Context, body: Body) -> Reply {
     confirmation.await.unwrap_or(reply)
 }
 
-/// Forwards the request to the controller, or handles it locally if this node is the controller. If forwarding fails, the error is stored
-/// in `cx.forward_error`, and the local handler builds the response.
+/// Forwards the request to the controller, or handles it locally if this node is the controller. If
+/// forwarding fails, the error is stored in `cx.forward_error`, and the local handler builds the
+/// response.
 pub(super) async fn forward_or_handle_locally(mut cx: Context, body: Body) -> Reply {
     match cx
         .broker
@@ -441,8 +456,8 @@ pub(super) async fn forward_or_handle_locally(mut cx: Context, body: Body) -> Re
 
 /// Turns the controller's response to a forwarded request into the reply to the client.
 fn reply_from_controller(cx: &Context, answer: &[u8]) -> Reply {
-    // The controller enforces the controller mutation quota for these three APIs. Read the throttle time, which is the first field of their
-    // responses, and apply it to the client's connection.
+    // The controller enforces the controller mutation quota for these three APIs. Read the throttle
+    // time, which is the first field of their responses, and apply it to the client's connection.
     if matches!(
         cx.api,
         ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions
@@ -463,7 +478,8 @@ fn reply_from_controller(cx: &Context, answer: &[u8]) -> Reply {
 
 /// Decodes the request, lets the handler answer it, and encodes the answer.
 ///
-/// Trailing bytes after the message are ignored, as in Kafka, because librdkafka's Metadata requests have some.
+/// Trailing bytes after the message are ignored, as in Kafka, because librdkafka's Metadata
+/// requests have some.
 macro_rules! handle {
     ($cx:ident, $body:ident, $module:ident :: $request:ident) => {
         handle!(held, $cx, $body, $module::$request)
@@ -616,8 +632,8 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             body,
             inspect_share_partitions::InspectSharePartitionsRequest
         ),
-        // Let the connection's later requests run while this one waits, because another broker sends the state of many share
-        // partitions over one connection.
+        // Let the connection's later requests run while this one waits, because another broker
+        // sends the state of many share partitions over one connection.
         ApiKey::StoreShareState => {
             handle!(waiting, cx, body, store_share_state::StoreShareStateRequest)
         }
@@ -663,8 +679,8 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest
         ),
         ApiKey::PushTelemetry => handle!(cx, body, push_telemetry::PushTelemetryRequest),
-        // Do not make the connection's later requests wait for this one. These versions come from other brokers, each of which verifies
-        // many transactions over one connection.
+        // Do not make the connection's later requests wait for this one. These versions come from
+        // other brokers, each of which verifies many transactions over one connection.
         ApiKey::AddPartitionsToTxn
             if cx.version >= handler::add_partitions_to_txn::FIRST_INTER_BROKER_VERSION =>
         {

@@ -1,8 +1,10 @@
-//! Chooses the broker for work that must run once in the cluster, such as backups and the comparison of a mirror with its source.
+//! Chooses the broker for work that must run once in the cluster, such as backups and the
+//! comparison of a mirror with its source.
 
 use ottla_metadata::{BrokerId, MetadataImage};
 
-/// Returns the active broker with the lowest id. Brokers with different images can disagree for a moment.
+/// Returns the active broker with the lowest id. Brokers with different images can disagree for a
+/// moment.
 pub fn broker_in_charge(image: &MetadataImage) -> Option<BrokerId> {
     image
         .brokers()

@@ -1,4 +1,5 @@
-//! Maps internal errors to Kafka's error codes. The matches are exhaustive, so a new variant does not compile until it has a code.
+//! Maps internal errors to Kafka's error codes. The matches are exhaustive, so a new variant does
+//! not compile until it has a code.
 
 use ottla_coordinator::core::Unserved;
 use ottla_coordinator::group::error::GroupError;
@@ -56,8 +57,8 @@ impl ToErrorCode for GroupError {
             Self::UnsupportedAssignor => ErrorCode::UnsupportedAssignor,
             Self::InvalidRegularExpression(_) => ErrorCode::InvalidRegularExpression,
             Self::OffsetMetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
-            // Kafka returns `UNKNOWN_SERVER_ERROR` here. `RECORD_LIST_TOO_LARGE` is more useful, because it points to a size limit that can
-            // be raised.
+            // Kafka returns `UNKNOWN_SERVER_ERROR` here. `RECORD_LIST_TOO_LARGE` is more useful,
+            // because it points to a size limit that can be raised.
             Self::TooLarge => ErrorCode::RecordListTooLarge,
             Self::GroupIdNotFound | Self::NotOfKind(_) | Self::NotUpgradable(_) => {
                 ErrorCode::GroupIdNotFound
@@ -67,7 +68,8 @@ impl ToErrorCode for GroupError {
             Self::GroupSubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
             Self::ReadOnly | Self::NoRoomForGroup(_) => ErrorCode::PolicyViolation,
             Self::UnsupportedVersion(_) => ErrorCode::UnsupportedVersion,
-            // Return a retriable error, so that the producer resends its offsets and the broker verifies the transaction again.
+            // Return a retriable error, so that the producer resends its offsets and the broker
+            // verifies the transaction again.
             Self::Producer(ProducerError::NotVerified { .. }) => {
                 ErrorCode::CoordinatorLoadInProgress
             }
@@ -105,11 +107,12 @@ impl ToErrorCode for RequestError {
             Self::Prepare(error) => error.code(),
             Self::Write(_) => ErrorCode::KafkaStorageError,
             Self::UsedSequence => ErrorCode::OutOfOrderSequenceNumber,
-            // The error code must not be retriable, because a retry could reorder batches. The log has no state for this producer, so it
-            // may accept any sequence number. The producer's next batch could therefore be appended before the retry of this one.
+            // The error code must not be retriable, because a retry could reorder batches. The log
+            // has no state for this producer, so it may accept any sequence number. The producer's
+            // next batch could therefore be appended before the retry of this one.
             Self::TooManyProducers(_) => ErrorCode::PolicyViolation,
-            // Clients retry this error at the same leader. `OUT_OF_ORDER_SEQUENCE_NUMBER` would be fatal to a librdkafka producer that the
-            // log has only forgotten.
+            // Clients retry this error at the same leader. `OUT_OF_ORDER_SEQUENCE_NUMBER` would be
+            // fatal to a librdkafka producer that the log has only forgotten.
             Self::UnconfirmedFirstSequence => ErrorCode::NotEnoughReplicas,
             Self::NotLeaderBeforeAppend => ErrorCode::NotLeaderOrFollower,
         }
@@ -119,7 +122,8 @@ impl ToErrorCode for RequestError {
 impl ToErrorCode for PrepareError {
     fn code(&self) -> ErrorCode {
         match self {
-            // This replica cannot accept writes, temporarily or permanently. The client retries, possibly at a new leader.
+            // This replica cannot accept writes, temporarily or permanently. The client retries,
+            // possibly at a new leader.
             Self::GroupFull
             | Self::Truncating
             | Self::DiskFull
@@ -182,7 +186,8 @@ impl ToErrorCode for ProducerError {
             Self::InvalidEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             Self::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
             Self::InvalidTxnState { .. } => ErrorCode::InvalidTxnState,
-            // `NotEnoughReplicas` is chosen because it makes producers resend the batch without looking for another leader.
+            // `NotEnoughReplicas` is chosen because it makes producers resend the batch without
+            // looking for another leader.
             Self::NotVerified { .. } => ErrorCode::NotEnoughReplicas,
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
         }

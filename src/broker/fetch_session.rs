@@ -1,18 +1,27 @@
-//! Fetch sessions (KIP-227). A session remembers the partitions of a consumer or follower, so that its fetches list only changes.
+//! Fetch sessions (KIP-227). A session remembers the partitions of a consumer or follower, so that
+//! its fetches list only changes.
 //!
-//! A *full* request lists all partitions and may create a session. *Incremental* requests then update it. The session watches its
-//! partitions between fetches, so that a fetch reads only those that have changed: see [`Partitions`].
+//! A *full* request lists all partitions and may create a session. *Incremental* requests then
+//! update it. The session watches its partitions between fetches, so that a fetch reads only those
+//! that have changed: see [`Partitions`].
 //!
-//! - An incremental request must carry the session's next epoch. The epoch increases by one, and wraps around to 1, never to 0.
+//! - An incremental request must carry the session's next epoch. The epoch increases by one, and
+//!   wraps around to 1, never to 0.
 //! - A full request that carries the id of an existing session closes that session.
-//! - With an authorizer, only the principal that created a session can use it, because the responses reveal the session's topics.
-//! - At most one fetch per session waits for records, because a waiting fetch uses all partitions of the session. A follower's further
-//!   fetches queue behind the waiting fetch. No fetch waits once the session is closed.
-//! - Partitions that returned records are read last in the next fetch, so that a small byte limit starves no partition.
-//! - Sessions are limited in number and in memory, and the broker may always decline to create one. A session that outgrows the
-//!   limits is closed, and its client starts over with a full request, as after an eviction.
-//! - The memory of consumers' sessions counts against `client.state.max.bytes` (decision 0053). Followers' sessions are exempt.
-//! - Unknown partitions stay in the session, as in Kafka, so the client is told when they are created.
+//! - With an authorizer, only the principal that created a session can use it, because the
+//!   responses reveal the session's topics.
+//! - At most one fetch per session waits for records, because a waiting fetch uses all partitions
+//!   of the session. A follower's further fetches queue behind the waiting fetch. No fetch waits
+//!   once the session is closed.
+//! - Partitions that returned records are read last in the next fetch, so that a small byte limit
+//!   starves no partition.
+//! - Sessions are limited in number and in memory, and the broker may always decline to create one.
+//!   A session that outgrows the limits is closed, and its client starts over with a full request,
+//!   as after an eviction.
+//! - The memory of consumers' sessions counts against `client.state.max.bytes` (decision 0053).
+//!   Followers' sessions are exempt.
+//! - Unknown partitions stay in the session, as in Kafka, so the client is told when they are
+//!   created.
 //!
 //! The caller supplies the time, and the random numbers for session ids.
 
@@ -38,23 +47,26 @@ use queue::FetchQueue;
 /// When the cache is full, a new fetch session may evict an existing session in three cases:
 ///
 /// - The existing session has been idle for longer than this.
-/// - The existing session is older than this and has fewer partitions. A consumer cannot evict a follower's session in this way.
+/// - The existing session is older than this and has fewer partitions. A consumer cannot evict a
+///   follower's session in this way.
 /// - The new session is a follower's and the existing one is a consumer's, whatever its age.
 const EVICTABLE_AFTER: Duration = Duration::from_mins(2);
 
-/// A consumer's session is closed after being idle this long. The consumer has probably exited without closing it.
+/// A consumer's session is closed after being idle this long. The consumer has probably exited
+/// without closing it.
 const CONSUMER_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The approximate memory of a session, without its partitions.
 const SESSION_OVERHEAD_BYTES: usize = 1024;
 /// The approximate memory of a partition in a session, without its topic's name.
 const PARTITION_OVERHEAD_BYTES: usize = 320;
-/// The memory limit of one session, enough for about 130 000 partitions. The limit is raised on a broker with more replicas than that.
+/// The memory limit of one session, enough for about 130 000 partitions. The limit is raised on a
+/// broker with more replicas than that.
 const SESSION_BYTES_MAX: usize = 40 << 20;
 /// The memory limit of all sessions together. It is raised on a broker with many replicas.
 const CACHE_BYTES_MAX: usize = 80 << 20;
-/// The session cache's memory limit grows with the broker's number of replicas, so that this many sessions fit even if each fetches them
-/// all.
+/// The session cache's memory limit grows with the broker's number of replicas, so that this many
+/// sessions fit even if each fetches them all.
 const FULL_SIZE_SESSIONS_THAT_MUST_FIT: usize = 4;
 
 /// The epoch of a full request that asks for a new session.
@@ -77,8 +89,8 @@ pub struct PartitionKey {
 }
 
 impl PartitionKey {
-    /// The bytes that the topic's name occupies in this key. The name is counted once per partition, because each key may hold its own
-    /// copy.
+    /// The bytes that the topic's name occupies in this key. The name is counted once per
+    /// partition, because each key may hold its own copy.
     fn topic_name_bytes(&self) -> usize {
         match &self.topic {
             TopicKey::Name(name) => name.len(),
@@ -87,7 +99,8 @@ impl PartitionKey {
     }
 }
 
-/// The fetch parameters of one partition, as on the wire. The value -1 means that a field was not given.
+/// The fetch parameters of one partition, as on the wire. The value -1 means that a field was not
+/// given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionAsk {
     pub fetch_offset: i64,
@@ -95,14 +108,17 @@ pub struct PartitionAsk {
     pub current_leader_epoch: i32,
     pub last_fetched_epoch: i32,
     pub log_start_offset: i64,
-    /// The id of the follower's *stream*, or 0 without a stream. In a stream, each response continues where the previous response ended, so
-    /// the follower can have several fetches in flight. A new id restarts reading at `fetch_offset`.
+    /// The id of the follower's *stream*, or 0 without a stream. In a stream, each response
+    /// continues where the previous response ended, so the follower can have several fetches in
+    /// flight. A new id restarts reading at `fetch_offset`.
     pub stream_id: i32,
-    /// The end of the records that the leader has sent under the current `stream_id`. The session tracks this; it is not a request field.
+    /// The end of the records that the leader has sent under the current `stream_id`. The session
+    /// tracks this; it is not a request field.
     pub sent: Option<Sent>,
 }
 
-/// The fetch offset and last fetched epoch that a follower will report once it has appended all the records sent to it so far.
+/// The fetch offset and last fetched epoch that a follower will report once it has appended all the
+/// records sent to it so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sent {
     pub(crate) end: i64,
@@ -110,8 +126,9 @@ pub struct Sent {
 }
 
 impl PartitionAsk {
-    /// Returns these fetch parameters, advanced past the records that the leader has already sent to the follower. Use the result only to
-    /// decide where to read. It is no acknowledgement, because the follower may not have received those records yet.
+    /// Returns these fetch parameters, advanced past the records that the leader has already sent
+    /// to the follower. Use the result only to decide where to read. It is no acknowledgement,
+    /// because the follower may not have received those records yet.
     pub(crate) fn advanced_past_sent_records(&self) -> Self {
         self.sent.map_or(*self, |sent| Self {
             fetch_offset: sent.end,
@@ -120,8 +137,9 @@ impl PartitionAsk {
         })
     }
 
-    /// The offset at which the log is read for the next response. If a follower keeps several fetches in flight, this is the end of the
-    /// records that were already sent. Otherwise it is `fetch_offset`.
+    /// The offset at which the log is read for the next response. If a follower keeps several
+    /// fetches in flight, this is the end of the records that were already sent. Otherwise it is
+    /// `fetch_offset`.
     pub fn read_offset(&self) -> i64 {
         self.advanced_past_sent_records().fetch_offset
     }
@@ -138,32 +156,36 @@ pub struct SessionAsk {
     pub owner: Option<Arc<str>>,
     pub partitions: Vec<(PartitionKey, PartitionAsk)>,
     pub forgotten: Vec<PartitionKey>,
-    /// A follower's limits on fetches in flight and on unacknowledged bytes. `None` for a client that sends one fetch at a time.
+    /// A follower's limits on fetches in flight and on unacknowledged bytes. `None` for a client
+    /// that sends one fetch at a time.
     pub grant: Option<Grant>,
 }
 
 impl SessionAsk {
-    /// Whether the request names a session or asks for a new one. Other requests need not take the cache's lock.
+    /// Whether the request names a session or asks for a new one. Other requests need not take the
+    /// cache's lock.
     pub(crate) fn needs_session_cache(&self) -> bool {
         self.session_id != 0 || self.session_epoch != FINAL_EPOCH
     }
 }
 
-/// A summary of one partition's fetch result. The session uses the summary to decide whether an incremental response includes the
-/// partition, and whether later fetches can skip the partition.
+/// A summary of one partition's fetch result. The session uses the summary to decide whether an
+/// incremental response includes the partition, and whether later fetches can skip the partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct PartitionAnswer {
     pub(crate) offsets: Offsets,
     pub(crate) has_records: bool,
     pub(crate) has_error: bool,
-    /// Whether the result has a diverging epoch or a preferred read replica, which the response must include.
+    /// Whether the result has a diverging epoch or a preferred read replica, which the response
+    /// must include.
     pub(crate) must_be_named: bool,
     /// Whether the consumer or follower has reached the end of the records that it may read.
     pub(crate) is_at_end: bool,
     pub(crate) is_diverging: bool,
-    /// The end offset and the last leader epoch of the returned records. Set for a follower that pipelines its fetches, because the next
-    /// response to such a follower continues where this one ends.
+    /// The end offset and the last leader epoch of the returned records. Set for a follower that
+    /// pipelines its fetches, because the next response to such a follower continues where this one
+    /// ends.
     pub(crate) sent: Option<Sent>,
 }
 
@@ -188,7 +210,8 @@ pub struct Session {
 }
 
 impl Session {
-    /// Whether the session was closed or evicted. Its last fetch is still answered, but without waiting for records.
+    /// Whether the session was closed or evicted. Its last fetch is still answered, but without
+    /// waiting for records.
     pub fn is_closed(&self) -> bool {
         self.is_closed
     }
@@ -198,8 +221,8 @@ impl Session {
         !self.is_closed() && !self.queue.has_too_many_fetches()
     }
 
-    /// Removes the answered fetch from the front of the session's queue, so that the next fetch can proceed. `bytes` is the size of the
-    /// records in the response.
+    /// Removes the answered fetch from the front of the session's queue, so that the next fetch can
+    /// proceed. `bytes` is the size of the records in the response.
     pub fn end_turn(&mut self, bytes: u64) {
         self.queue.mark_oldest_fetch_answered(bytes);
     }
@@ -213,13 +236,14 @@ pub struct Visit {
 }
 
 impl Visit {
-    /// Starts a full (non-incremental) fetch. Creates a new session for it, but does not add that session to the cache.
+    /// Starts a full (non-incremental) fetch. Creates a new session for it, but does not add that
+    /// session to the cache.
     pub fn first(ask: &SessionAsk) -> Self {
         Self::for_full_request(Arc::default(), ask).0
     }
 
-    /// Starts a full (not incremental) fetch, which replaces the partitions of `session`. Also returns the estimated memory use of the new
-    /// partitions, in bytes.
+    /// Starts a full (not incremental) fetch, which replaces the partitions of `session`. Also
+    /// returns the estimated memory use of the new partitions, in bytes.
     fn for_full_request(session: Arc<Mutex<Session>>, ask: &SessionAsk) -> (Self, usize) {
         let mut locked = session.lock();
         locked.partitions.replace_all(&ask.partitions);
@@ -229,18 +253,20 @@ impl Visit {
         (Self { session, number }, size)
     }
 
-    /// Locks the session. Returns `None` if this fetch has left the session's queue, for example because a later fetch superseded it.
+    /// Locks the session. Returns `None` if this fetch has left the session's queue, for example
+    /// because a later fetch superseded it.
     pub fn open(&self) -> Option<MutexGuard<'_, Session>> {
         Some(self.session.lock()).filter(|session| session.queue.contains(self.number))
     }
 
-    /// Whether this fetch may read now: the session's earlier fetches are answered, and the follower's byte limit allows another response.
+    /// Whether this fetch may read now: the session's earlier fetches are answered, and the
+    /// follower's byte limit allows another response.
     pub(crate) fn may_read_now(&self) -> bool {
         self.session.lock().queue.may_read_now(self.number)
     }
 
-    /// Waits for this fetch's turn in the session's queue. Resolves to `true` when the fetch may read, or to `false` if it must be
-    /// refused.
+    /// Waits for this fetch's turn in the session's queue. Resolves to `true` when the fetch may
+    /// read, or to `false` if it must be refused.
     pub fn poll_turn(&self, waker: &Waker) -> Poll<bool> {
         let session = &mut *self.session.lock();
         session
@@ -271,7 +297,8 @@ struct CachedSession {
     is_follower: bool,
     partition_count: usize,
     size: usize,
-    /// The charge for the session's memory against `client.state.max.bytes`. `None` for a follower's session.
+    /// The charge for the session's memory against `client.state.max.bytes`. `None` for a
+    /// follower's session.
     hold: Option<Hold>,
 }
 
@@ -325,8 +352,8 @@ impl SessionCache {
         }
     }
 
-    /// Raises the memory limits in proportion to the broker's `replica_count`, so that the followers' sessions fit.
-    /// The limits never fall below their defaults.
+    /// Raises the memory limits in proportion to the broker's `replica_count`, so that the
+    /// followers' sessions fit. The limits never fall below their defaults.
     pub(crate) fn scale_memory_limits(&mut self, replica_count: usize) {
         let all = replica_count * PARTITION_OVERHEAD_BYTES;
         self.limits.session_bytes = SESSION_BYTES_MAX.max(all);
@@ -337,8 +364,8 @@ impl SessionCache {
         self.slots.len()
     }
 
-    /// Decides whether the fetch request `ask` starts a session, continues one, or uses none. If it continues one, also updates that
-    /// session's partitions and epoch.
+    /// Decides whether the fetch request `ask` starts a session, continues one, or uses none. If it
+    /// continues one, also updates that session's partitions and epoch.
     ///
     /// # Errors
     /// - The session is unknown, belongs to another principal, or would grow too large.
@@ -382,8 +409,9 @@ impl SessionCache {
         for key in &ask.forgotten {
             partitions.forget(key);
         }
-        // Remove duplicates from the list of partitions to read. A request can add to the list without ever reading the partitions, for
-        // example if it is throttled, so the list could otherwise keep growing.
+        // Remove duplicates from the list of partitions to read. A request can add to the list
+        // without ever reading the partitions, for example if it is throttled, so the list could
+        // otherwise keep growing.
         partitions.tidy_awake_list();
         partitions.wake_waiting_fetch();
         self.size = self.size - slot.size + partitions.memory_bytes();
@@ -402,9 +430,11 @@ impl SessionCache {
         }))
     }
 
-    /// Creates a session from the partitions of a full request. Returns its id, or 0 if no session was created.
+    /// Creates a session from the partitions of a full request. Returns its id, or 0 if no session
+    /// was created.
     ///
-    /// `candidate` supplies session ids to try. It must return random numbers, so that clients cannot guess the ids of other sessions.
+    /// `candidate` supplies session ids to try. It must return random numbers, so that clients
+    /// cannot guess the ids of other sessions.
     pub fn create(
         &mut self,
         now: MonoMillis,

@@ -1,6 +1,8 @@
-//! Stores the findings that a broker could not make again after a restart (docs/formats/findings.md).
+//! Stores the findings that a broker could not make again after a restart
+//! (docs/formats/findings.md).
 //!
-//! Each data directory has a copy, and a start joins all copies. An outdated finding does no harm, because its owner checks it again.
+//! Each data directory has a copy, and a start joins all copies. An outdated finding does no harm,
+//! because its owner checks it again.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -56,7 +58,8 @@ impl<T: PartialEq + Serialize + DeserializeOwned + Send + 'static> FindingsFile<
         }
     }
 
-    /// Writes the findings if they have changed. Call it at intervals, so that it tries again after a failure or an upgrade.
+    /// Writes the findings if they have changed. Call it at intervals, so that it tries again after
+    /// a failure or an upgrade.
     pub async fn save(&mut self, findings: BTreeMap<String, T>) {
         if findings == self.saved || !self.broker.metadata.load().supports(Feature::Findings) {
             return;

@@ -1,4 +1,5 @@
-//! The request handlers. Each API has a module of its own, and the remaining modules hold helpers for them.
+//! The request handlers. Each API has a module of its own, and the remaining modules hold helpers
+//! for them.
 
 mod access_status;
 pub(super) mod acl_fields;
@@ -112,8 +113,8 @@ use ottla_wire::api::ApiKey;
 use super::context::{Body, Context};
 use super::reply::Reply;
 
-/// Answers a request in an unsupported version with an error. This is called only for `Produce` v0 to v2, and for an `ApiVersions` request
-/// that is newer than this broker supports.
+/// Answers a request in an unsupported version with an error. This is called only for `Produce` v0
+/// to v2, and for an `ApiVersions` request that is newer than this broker supports.
 pub(crate) fn refuse_unsupported_version(cx: &Context, body: &Body) -> Reply {
     match cx.api {
         ApiKey::ApiVersions => api_versions::unsupported_version_reply(cx),

@@ -1,8 +1,10 @@
 //! Purges *kept* topics, which have been deleted but can still be restored (decision 0032).
 //!
 //! - The controller's node purges a kept topic when its restore period has expired.
-//! - A broker whose disk is filling up asks the controller to purge the oldest kept topics on that disk.
-//! - After a restore, the controller's node writes the markers of transactions that ended while the topic was deleted.
+//! - A broker whose disk is filling up asks the controller to purge the oldest kept topics on that
+//!   disk.
+//! - After a restore, the controller's node writes the markers of transactions that ended while the
+//!   topic was deleted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,16 +25,19 @@ use ottla_wire::messages::purge_topic::PurgeTopicRequest;
 use crate::Broker;
 use crate::transactions::write_deferred_markers;
 
-/// How often to check whether a deleted topic's restore period has expired. A metadata change also triggers a check.
+/// How often to check whether a deleted topic's restore period has expired. A metadata change also
+/// triggers a check.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before retrying to write a restored topic's missing transaction markers.
 const MARKER_RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// How often free disk space is checked. The interval leaves time to remove the files of topics that the previous check has purged.
+/// How often free disk space is checked. The interval leaves time to remove the files of topics
+/// that the previous check has purged.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the controller may take to alter a deleted or restored topic.
 const CONTROLLER_TIMEOUT_MS: i32 = 5000;
 
-/// Runs the tasks of this module, purging deleted topics and writing missing markers, until the node stops. Requires a `LocalSet`.
+/// Runs the tasks of this module, purging deleted topics and writing missing markers, until the
+/// node stops. Requires a `LocalSet`.
 pub async fn run(broker: Arc<Broker>) {
     tokio::join!(
         maintain_kept_topics(&broker),
@@ -83,8 +88,8 @@ async fn purge_when_disks_fill(broker: &Arc<Broker>) {
                 broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT.name,
             );
             let percent = percent.parse().unwrap_or(0);
-            // Purge topics for only one directory per check. Directories can share a disk, so that purge may free enough for the
-            // others too.
+            // Purge topics for only one directory per check. Directories can share a disk, so that
+            // purge may free enough for the others too.
             let dirs = own.replicas.directories().iter();
             dirs.filter(|dir| own.replicas.answers(dir))
                 .map(|dir| (dir.clone(), topics_to_purge(&image, dir, percent)))
@@ -98,8 +103,9 @@ async fn purge_when_disks_fill(broker: &Arc<Broker>) {
     }
 }
 
-/// Selects deleted but still restorable topics whose removal would make `percent` percent of `dir`'s disk free. The topics that were
-/// deleted first are selected first. Topics with delete protection are never selected, even if the target is then missed.
+/// Selects deleted but still restorable topics whose removal would make `percent` percent of
+/// `dir`'s disk free. The topics that were deleted first are selected first. Topics with delete
+/// protection are never selected, even if the target is then missed.
 fn topics_to_purge(image: &MetadataImage, dir: &LogDir, percent: u64) -> Vec<Arc<Deletion>> {
     let mut lacking = dir.bytes_to_free(percent);
     let mut deletions: Vec<_> = image.deletions().iter().cloned().collect();
@@ -150,10 +156,12 @@ async fn purge_topic_to_free_disk_space(broker: &Broker, dir: &LogDir, deletion:
     }
 }
 
-/// Asks the controller to alter a deleted or restored topic. `change` and `request` are two forms of the same operation.
+/// Asks the controller to alter a deleted or restored topic. `change` and `request` are two forms
+/// of the same operation.
 ///
-/// In a cluster, the broker sends `request` to its own listener, from which the request is forwarded to the controller.
-/// A single node has no credentials for its own listener, so it submits `change` directly to the local controller.
+/// In a cluster, the broker sends `request` to its own listener, from which the request is
+/// forwarded to the controller. A single node has no credentials for its own listener, so it
+/// submits `change` directly to the local controller.
 pub(crate) async fn alter_deleted_topic<R: Request + Send + 'static>(
     broker: &Broker,
     change: AlterKeptTopics,

@@ -1,7 +1,8 @@
 //! The broker, which serves the Kafka requests of clients and of other nodes.
 //!
-//! `net` passes in a request frame, `dispatch` finds the handler, and the handler calls a replica, a coordinator or the controller.
-//! A request that has to wait normally stays on the thread that received it.
+//! `net` passes in a request frame, `dispatch` finds the handler, and the handler calls a replica,
+//! a coordinator or the controller. A request that has to wait normally stays on the thread that
+//! received it.
 //!
 //! The public items of this crate are meant only for ottla's other crates and for tests.
 
@@ -114,7 +115,8 @@ pub struct Broker {
     pub replicas: Arc<Replicas>,
     /// The group coordinators, one for each `__consumer_offsets` partition that this broker leads.
     pub coordinators: Coordinators<GroupMachine>,
-    /// The transaction coordinators, one for each `__transaction_state` partition that this broker leads.
+    /// The transaction coordinators, one for each `__transaction_state` partition that this broker
+    /// leads.
     pub transactions: Coordinators<TransactionMachine>,
     /// The connections to other brokers. The node sets this during startup.
     pub peers: OnceLock<Box<dyn Peers>>,
@@ -126,11 +128,14 @@ pub struct Broker {
     pub purgatory: Arc<Purgatory>,
     /// Shows whether the threads that serve connections are still making progress.
     pub pulses: Pulses,
-    /// Unused: `contact` has replaced it. The field remains so that the crate's public API does not change.
+    /// Unused: `contact` has replaced it. The field remains so that the crate's public API does not
+    /// change.
     pub pauses: Pauses,
-    /// Tracks contact with the controller and other nodes, to decide whether this broker may still act as its partitions' leader.
+    /// Tracks contact with the controller and other nodes, to decide whether this broker may still
+    /// act as its partitions' leader.
     pub contact: Contact,
-    /// The recorded jumps of the wall clock. Time that the clock has skipped does not count towards the age of a backup.
+    /// The recorded jumps of the wall clock. Time that the clock has skipped does not count towards
+    /// the age of a backup.
     pub clock_jumps: watch::Sender<ottla_telemetry::clock::Jumps>,
     /// Authentication, authorization and the audit log.
     pub security: Arc<Security>,
@@ -142,7 +147,8 @@ pub struct Broker {
     pub activity: OnceLock<Weak<dyn Activity>>,
     /// The channel to the task that runs mirrors. The node sets this during startup.
     pub mirrors: OnceLock<tokio::sync::mpsc::Sender<mirrors::Call>>,
-    /// The channel for asking a mirror's source cluster for the records that a damaged mirrored log has lost.
+    /// The channel for asking a mirror's source cluster for the records that a damaged mirrored log
+    /// has lost.
     loans: OnceLock<tokio::sync::mpsc::Sender<repair::Loan>>,
     /// Access to the records that are only in the object store.
     pub remote: Arc<remote::Remote>,
@@ -173,7 +179,8 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Creates the broker. Metadata changes are not applied to `replicas` until the caller starts [`apply::run`].
+    /// Creates the broker. Metadata changes are not applied to `replicas` until the caller starts
+    /// [`apply::run`].
     pub fn new(
         config: NodeConfig,
         metadata: Publisher,
@@ -249,21 +256,24 @@ impl Broker {
         self.sessions.lock().len()
     }
 
-    /// Records that the controller has answered a call sent at `sent`. This is for nodes that send no broker heartbeats.
+    /// Records that the controller has answered a call sent at `sent`. This is for nodes that send
+    /// no broker heartbeats.
     pub fn heard_controller(&self, sent: ottla_storage::time::MonoMillis) {
         self.contact.record_confirmed_unfenced(sent);
     }
 
-    /// Whether this node has heard from the controller within the session timeout. Also `true` before the first contact.
+    /// Whether this node has heard from the controller within the session timeout. Also `true`
+    /// before the first contact.
     ///
-    /// For a broker, only a heartbeat response counts as contact, and only if it reports the broker as unfenced.
-    /// A node that is not a broker records its contacts with `heard_controller`.
+    /// For a broker, only a heartbeat response counts as contact, and only if it reports the broker
+    /// as unfenced. A node that is not a broker records its contacts with `heard_controller`.
     pub fn has_controller(&self) -> bool {
         self.contact.has_controller(ottla_telemetry::clock::mono())
     }
 
-    /// Records that another node sees this broker as fenced at metadata `version`, so this broker may have lost its leaderships.
-    /// The report is ignored if the local metadata have reached `version`, or already show this broker as fenced or unregistered.
+    /// Records that another node sees this broker as fenced at metadata `version`, so this broker
+    /// may have lost its leaderships. The report is ignored if the local metadata have reached
+    /// `version`, or already show this broker as fenced or unregistered.
     pub fn heard_of_fence(&self, version: ImageVersion) {
         let image = self.metadata.load();
         let registration = image.brokers().find(self.id);
@@ -273,10 +283,11 @@ impl Broker {
         }
     }
 
-    /// Returns the quorum's last known leader, but only with recent evidence that a majority of the voters still follows it.
+    /// Returns the quorum's last known leader, but only with recent evidence that a majority of the
+    /// voters still follows it.
     ///
-    /// On the leader, the evidence is the voters' responses. Other nodes rely on `has_controller`, because the controller checks its own
-    /// leadership with a majority before it answers them.
+    /// On the leader, the evidence is the voters' responses. Other nodes rely on `has_controller`,
+    /// because the controller checks its own leadership with a majority before it answers them.
     pub fn confirmed_quorum_leader(&self) -> Option<ottla_raft::NodeId> {
         let quorum = self.admin.quorum.metrics();
         quorum.leader.filter(|leader| {
@@ -288,7 +299,8 @@ impl Broker {
         })
     }
 
-    /// This process's broker epoch, or `None` before the registration. The epoch changes if the broker has to register again.
+    /// This process's broker epoch, or `None` before the registration. The epoch changes if the
+    /// broker has to register again.
     pub fn epoch(&self) -> Option<BrokerEpoch> {
         *self.registration.borrow()
     }

@@ -1,12 +1,17 @@
-//! The state machine of a broker's registration, heartbeats and controlled shutdown. Pure: `(now, event) -> effects`.
+//! The state machine of a broker's registration, heartbeats and controlled shutdown. Pure:
+//! `(now, event) -> effects`.
 //!
-//! A broker registers, catches up with the metadata, prepares to serve, and is then unfenced by the controller. Before it stops, it
-//! asks for a controlled shutdown, so that the controller can move its leaderships.
+//! A broker registers, catches up with the metadata, prepares to serve, and is then unfenced by the
+//! controller. Before it stops, it asks for a controlled shutdown, so that the controller can move
+//! its leaderships.
 //!
-//! - One call to the controller is in flight at a time. If a heartbeat becomes urgent meanwhile, it is sent right after the response.
+//! - One call to the controller is in flight at a time. If a heartbeat becomes urgent meanwhile, it
+//!   is sent right after the response.
 //! - After a failure, the next call waits with exponential back-off, even if it is urgent.
-//! - The broker asks to stay fenced until it can serve, and asks to be fenced while its health check fails.
-//! - A controlled shutdown has a timeout, so an unreachable controller cannot prevent the broker from stopping.
+//! - The broker asks to stay fenced until it can serve, and asks to be fenced while its health
+//!   check fails.
+//! - A controlled shutdown has a timeout, so an unreachable controller cannot prevent the broker
+//!   from stopping.
 
 use std::time::Duration;
 
@@ -18,15 +23,18 @@ mod full_disks;
 
 pub use driver::{End, Lifecycle, Registration};
 
-/// The heartbeat interval while the broker waits to catch up, to be unfenced or to shut down. These waits usually take milliseconds.
+/// The heartbeat interval while the broker waits to catch up, to be unfenced or to shut down. These
+/// waits usually take milliseconds.
 const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(10);
-/// The pause after the first failed call to the controller. The pause doubles with each further failure, up to `BACKOFF_MAX`.
+/// The pause after the first failed call to the controller. The pause doubles with each further
+/// failure, up to `BACKOFF_MAX`.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// If the controller does not answer for this long during a controlled shutdown, the broker stops without waiting any longer.
+/// If the controller does not answer for this long during a controlled shutdown, the broker stops
+/// without waiting any longer.
 const CONTROLLER_TIMEOUT_DURING_SHUTDOWN: Duration = Duration::from_secs(3);
-/// When only a tenth of the shutdown timeout is left (3 s of 30 s, for example), the broker asks to be fenced. The partitions that it still
-/// leads then get new leaders before it exits.
+/// When only a tenth of the shutdown timeout is left (3 s of 30 s, for example), the broker asks to
+/// be fenced. The partitions that it still leads then get new leaders before it exits.
 const SHUTDOWN_FENCING_RESERVE_DIVISOR: u32 = 10;
 
 /// The stage of a broker's lifecycle.
@@ -40,7 +48,8 @@ pub enum State {
     Running,
     /// The broker has asked for a controlled shutdown.
     PendingControlledShutdown,
-    /// The controlled shutdown has finished, has timed out or was skipped. The broker is now free to stop.
+    /// The controlled shutdown has finished, has timed out or was skipped. The broker is now free
+    /// to stop.
     ShuttingDown,
 }
 
@@ -64,13 +73,16 @@ pub enum Event {
     Registered(BrokerEpoch),
     /// The controller has answered a heartbeat.
     Beaten(Standing),
-    /// The controller does not recognize the heartbeat's broker epoch, so the broker must register again.
+    /// The controller does not recognize the heartbeat's broker epoch, so the broker must register
+    /// again.
     Stale,
     /// A call got no answer, an undecodable answer, or an error that is not fatal.
     Failed,
-    /// The broker is ready to serve clients. Logs that were not closed cleanly may still be waiting for recovery.
+    /// The broker is ready to serve clients. Logs that were not closed cleanly may still be waiting
+    /// for recovery.
     Ready,
-    /// The result of a periodic health check of the data cores, the disks and the metadata. `true` means healthy.
+    /// The result of a periodic health check of the data cores, the disks and the metadata. `true`
+    /// means healthy.
     Vouched(bool),
     /// A heartbeat should be sent at once, for example because a data directory has failed.
     Urgent,
@@ -123,14 +135,17 @@ pub struct Life {
     next_call_at: MonoMillis,
     /// The deadline of the controlled shutdown.
     shutdown_deadline: Option<MonoMillis>,
-    /// When a stopping broker gives up waiting for its leaderships to be handed over, and asks to be fenced instead.
+    /// When a stopping broker gives up waiting for its leaderships to be handed over, and asks to
+    /// be fenced instead.
     handover_deadline: Option<MonoMillis>,
-    /// The time of the controller's last usable response, or the start of the controlled shutdown if that is later.
+    /// The time of the controller's last usable response, or the start of the controlled shutdown
+    /// if that is later.
     last_response_at: MonoMillis,
 }
 
 impl Life {
-    /// Creates the state machine of a broker that has not registered yet. `interval` is the regular heartbeat interval.
+    /// Creates the state machine of a broker that has not registered yet. `interval` is the regular
+    /// heartbeat interval.
     pub const fn new(now: MonoMillis, interval: Duration) -> Self {
         Self {
             state: State::Starting,
@@ -205,7 +220,8 @@ impl Life {
         self.emit_due_effects(now, effects);
     }
 
-    /// Records that the controller has answered the call in flight. Returns whether the next heartbeat must be sent at once.
+    /// Records that the controller has answered the call in flight. Returns whether the next
+    /// heartbeat must be sent at once.
     fn complete_controller_call(&mut self, now: MonoMillis) -> bool {
         self.failures = 0;
         self.last_response_at = now;
@@ -216,7 +232,8 @@ impl Life {
         if self.state == State::Starting && standing.is_caught_up {
             self.enter_state(State::Recovery, effects);
         }
-        // No `else`: if the broker is already ready and unfenced, one response takes it from `Starting` through `Recovery` to `Running`.
+        // No `else`: if the broker is already ready and unfenced, one response takes it from
+        // `Starting` through `Recovery` to `Running`.
         if self.state == State::Recovery && self.is_ready && !standing.is_fenced {
             self.enter_state(State::Running, effects);
         }
@@ -225,11 +242,13 @@ impl Life {
         }
     }
 
-    /// The delay between the heartbeat response `standing` and the next heartbeat, unless an urgent heartbeat is due.
+    /// The delay between the heartbeat response `standing` and the next heartbeat, unless an urgent
+    /// heartbeat is due.
     fn heartbeat_delay(&self, standing: Standing) -> Duration {
         let waits = match self.state {
             State::Starting | State::PendingControlledShutdown => true,
-            // Send fast heartbeats while the broker could serve but is fenced, for example because its session has expired.
+            // Send fast heartbeats while the broker could serve but is fenced, for example because
+            // its session has expired.
             State::Recovery | State::Running => self.can_serve() && standing.is_fenced,
             State::ShuttingDown => false,
         };
@@ -248,7 +267,8 @@ impl Life {
         self.next_call_at = now.saturating_add(pause);
     }
 
-    /// Schedules the next call to the controller as early as possible. It does not shorten the back-off after a failed call.
+    /// Schedules the next call to the controller as early as possible. It does not shorten the
+    /// back-off after a failed call.
     fn expedite_next_call(&mut self, now: MonoMillis) {
         if self.call != CallState::Idle {
             self.call = CallState::InFlightThenUrgent;

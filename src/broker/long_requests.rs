@@ -1,9 +1,12 @@
-//! A pool of threads for expensive requests, such as those that name thousands of partitions or list all topics.
+//! A pool of threads for expensive requests, such as those that name thousands of partitions or
+//! list all topics.
 //!
-//! A data core (a thread that serves connections) would delay all of its connections while it handled such a request. Like a data core,
-//! each thread of the pool is asynchronous: while one request waits, the thread handles other requests.
+//! A data core (a thread that serves connections) would delay all of its connections while it
+//! handled such a request. Like a data core, each thread of the pool is asynchronous: while one
+//! request waits, the thread handles other requests.
 //!
-//! While a request is in the pool, later requests on its connection wait. A schema registry call (`CallRegistry`) does not make them wait.
+//! While a request is in the pool, later requests on its connection wait. A schema registry call
+//! (`CallRegistry`) does not make them wait.
 
 use std::pin::Pin;
 use std::rc::Rc;
@@ -21,7 +24,8 @@ use super::context::{Body, ConnectionContext, Context};
 use super::core::Core;
 use super::reply::{CloseReason, Holding, Reply, Response};
 
-/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's former path.
+/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's
+/// former path.
 const LOG_TARGET: &str = "ottla_broker::aside";
 
 const THREAD_COUNT_MAX: usize = 4;
@@ -33,7 +37,8 @@ type RequestHandler = fn(Context, Body) -> Reply;
 /// Work to run on a thread of the pool. The closure receives the thread's local state (`Core`).
 type Job = Box<dyn FnOnce(Rc<Core>) -> Pin<Box<dyn Future<Output = ()>>> + Send>;
 
-/// The thread pool for expensive requests. The threads start on demand, and exit when the pool is dropped.
+/// The thread pool for expensive requests. The threads start on demand, and exit when the pool is
+/// dropped.
 #[derive(Debug, Default)]
 pub(super) struct LongRequestPool {
     threads: Mutex<Vec<PoolThread>>,
@@ -71,7 +76,8 @@ enum FinalReply {
 }
 
 impl LongRequestPool {
-    /// Calls `handle` for the request on a thread of the pool, or on the current thread if starting a thread fails.
+    /// Calls `handle` for the request on a thread of the pool, or on the current thread if starting
+    /// a thread fails.
     pub(crate) async fn handle_request(cx: Context, body: Body, handle: RequestHandler) -> Reply {
         let (answer, answered) = oneshot::channel();
         let request = OffloadedRequest {
@@ -106,7 +112,8 @@ impl LongRequestPool {
         }
     }
 
-    /// Runs `work` on a thread of the pool. Dropping the returned future cancels `work`. Returns `None` if starting a thread fails.
+    /// Runs `work` on a thread of the pool. Dropping the returned future cancels `work`. Returns
+    /// `None` if starting a thread fails.
     pub(super) async fn run_job<T: Send + 'static, F: Future<Output = T> + 'static>(
         &self,
         work: impl FnOnce(Rc<Core>) -> F + Send + 'static,
@@ -126,7 +133,8 @@ impl LongRequestPool {
         answered.await.ok()
     }
 
-    /// Returns the thread with the fewest jobs. If no thread is idle and the pool is not full, starts and returns a new thread.
+    /// Returns the thread with the fewest jobs. If no thread is idle and the pool is not full,
+    /// starts and returns a new thread.
     fn pick_or_start_thread(&self) -> std::io::Result<PoolThread> {
         let mut threads = self.threads.lock();
         let count = |thread: &&PoolThread| thread.count.load(Ordering::Acquire);

@@ -9,9 +9,11 @@ use ottla_raft::members::are_voters_chosen;
 use ottla_raft::members::is_vote_due;
 use ottla_raft::{Member, Metrics, NodeId};
 
-/// A dedicated controller counts as running for this long after its last response to the Raft leader.
+/// A dedicated controller counts as running for this long after its last response to the Raft
+/// leader.
 pub(crate) const CONTROLLER_LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
-/// While the quorum has fewer voters than this, an observer that is eligible to vote is expected to become a voter.
+/// While the quorum has fewer voters than this, an observer that is eligible to vote is expected to
+/// become a voter.
 const DESIRED_VOTERS_MIN: usize = 3;
 
 /// Iterates over all members of the quorum: first the voters, then the observers.
@@ -26,16 +28,18 @@ pub fn node_id(id: BrokerId) -> NodeId {
     NodeId(id.get().unsigned_abs().into())
 }
 
-/// The host and port of a member's quorum listener. Returns `None` for a standalone node, which has no such listener.
+/// The host and port of a member's quorum listener. Returns `None` for a standalone node, which has
+/// no such listener.
 pub(crate) fn quorum_endpoint(member: &Member) -> Option<(String, u16)> {
     let (host, port) = member.address.rsplit_once(':')?;
     Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
 }
 
-/// Returns the running nodes that may be about to become voters. Until they have become voters, stopping one of the current voters may
-/// cost the quorum its majority.
+/// Returns the running nodes that may be about to become voters. Until they have become voters,
+/// stopping one of the current voters may cost the quorum its majority.
 ///
-/// Only the Raft leader knows which controller-only nodes are running. Any other node considers only itself and the unfenced brokers.
+/// Only the Raft leader knows which controller-only nodes are running. Any other node considers
+/// only itself and the unfenced brokers.
 pub fn awaited_voters(quorum: &Metrics, image: &MetadataImage) -> Vec<BrokerId> {
     let has_answered = |id| {
         let since = quorum

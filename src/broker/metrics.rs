@@ -1,6 +1,7 @@
 //! Records the counts, errors and latencies of requests by API, and logs slow requests.
 //!
-//! The counters are sharded by thread, to avoid lock contention. Reading the metrics adds up all shards.
+//! The counters are sharded by thread, to avoid lock contention. Reading the metrics adds up all
+//! shards.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,7 +22,8 @@ const SHARD_COUNT: usize = 64;
 /// The rate limit for logging slow requests. One stall can make thousands of requests slow at once.
 const SLOW_REQUEST_LOGS_PER_SECOND: u32 = 10;
 
-/// The category in which a request is counted. Each API is one category, except that follower fetches have a separate category.
+/// The category in which a request is counted. Each API is one category, except that follower
+/// fetches have a separate category.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RequestKind {
     Api(ApiKey),
@@ -38,7 +40,8 @@ impl RequestKind {
         }
     }
 
-    /// Whether the request waits by design, for records or for other group members. That wait does not count towards `request.slow.ms`.
+    /// Whether the request waits by design, for records or for other group members. That wait does
+    /// not count towards `request.slow.ms`.
     fn is_long_poll(self) -> bool {
         matches!(
             self,
@@ -50,11 +53,13 @@ impl RequestKind {
     }
 }
 
-/// Statistics of the finished requests of one `RequestKind`. [`Served`] defines the phases into which a request's time is divided.
+/// Statistics of the finished requests of one `RequestKind`. [`Served`] defines the phases into
+/// which a request's time is divided.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RequestStats {
     pub total: Histogram,
-    /// `total` divided into the phases of a request: queue time, local time, remote time and send time, in that order.
+    /// `total` divided into the phases of a request: queue time, local time, remote time and send
+    /// time, in that order.
     pub parts: [Histogram; 4],
     pub request_bytes: u64,
     pub response_bytes: u64,
@@ -77,7 +82,8 @@ impl RequestStats {
 #[derive(Clone, Debug, Default)]
 pub struct Requests {
     pub finished: BTreeMap<RequestKind, RequestStats>,
-    /// How often each API has returned each error code. A response can count several times, for example once per partition.
+    /// How often each API has returned each error code. A response can count several times, for
+    /// example once per partition.
     pub errors: BTreeMap<(ApiKey, ErrorCode), u64>,
 }
 
@@ -93,8 +99,8 @@ pub struct Metrics {
     cores: Mutex<Vec<RuntimeMetrics>>,
     /// The value of `request.slow.ms`: a request that takes at least this long counts as slow.
     slow_ms: AtomicU64,
-    /// Limits how many slow requests are logged per second. Holds the second of uptime in which the last slow request was seen, and the
-    /// number of slow requests in that second.
+    /// Limits how many slow requests are logged per second. Holds the second of uptime in which the
+    /// last slow request was seen, and the number of slow requests in that second.
     slow_log_window: Mutex<(u64, u32)>,
 }
 
@@ -112,12 +118,14 @@ impl Metrics {
         self.slow_ms.store(slow_ms, Ordering::Relaxed);
     }
 
-    /// Registers the calling thread's Tokio runtime as a data core (a thread that serves connections), so that `busy_times` includes it.
+    /// Registers the calling thread's Tokio runtime as a data core (a thread that serves
+    /// connections), so that `busy_times` includes it.
     pub fn add_core(&self) {
         self.cores.lock().push(Handle::current().metrics());
     }
 
-    /// The total busy time of each thread that serves connections. The threads register through `add_core`.
+    /// The total busy time of each thread that serves connections. The threads register through
+    /// `add_core`.
     pub fn busy_times(&self) -> Vec<Duration> {
         self.cores
             .lock()

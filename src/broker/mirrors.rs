@@ -24,26 +24,30 @@ pub enum Asked {
         name: Option<String>,
         scope: i8,
     },
-    /// A mirror that copies from this cluster asks for a description of the cluster's metadata, such as topics and settings.
+    /// A mirror that copies from this cluster asks for a description of the cluster's metadata,
+    /// such as topics and settings.
     Inventory {
         /// The metadata to describe.
         image: Arc<MetadataImage>,
         /// The topics in `image` that the caller may not describe.
         hidden_topics: BTreeSet<TopicId>,
-        /// The reason why the caller may not export the users' credentials, or `None` if the caller may.
+        /// The reason why the caller may not export the users' credentials, or `None` if the caller
+        /// may.
         export_refusal: Option<String>,
     },
     /// An authorized principal asks for the users' credentials.
     Users,
 }
 
-/// An authorized request to the mirror task. The task sends a JSON result or an error message through `answer`.
+/// An authorized request to the mirror task. The task sends a JSON result or an error message
+/// through `answer`.
 pub struct Call {
     pub asked: Asked,
     pub answer: oneshot::Sender<Result<Vec<u8>, String>>,
 }
 
-/// Authorizes `operation` on the cluster and passes the request to the mirror task. Returns the response's error code, message and JSON.
+/// Authorizes `operation` on the cluster and passes the request to the mirror task. Returns the
+/// response's error code, message and JSON.
 pub(crate) async fn call_mirror_task(
     cx: &Context,
     operation: Operation,

@@ -1,5 +1,5 @@
-//! Splits an `IncrementalAlterConfigs` request that names both loggers and other resources. Only this broker can change its loggers, and
-//! only the controller can change the rest.
+//! Splits an `IncrementalAlterConfigs` request that names both loggers and other resources. Only
+//! this broker can change its loggers, and only the controller can change the rest.
 
 use ottla_controller::command::LOGGERS;
 use ottla_net::reply::{CloseReason, Reply};
@@ -14,7 +14,8 @@ use crate::context::{Body, Context};
 use crate::dispatch::handle_locally;
 use crate::rehearsal::{forward_if_authorized, rebuild_request_with_body, response_body};
 
-/// Applies a request's log level changes on this broker, and forwards the rest of the request to the controller.
+/// Applies a request's log level changes on this broker, and forwards the rest of the request to
+/// the controller.
 pub(crate) async fn apply_log_levels_and_forward_rest(cx: Context, body: Body) -> Reply {
     if !has_logger_resources(&cx, &body) {
         return forward_if_authorized(cx, body).await;
@@ -35,7 +36,8 @@ fn is_logger_resource(resource: &AlterConfigsResource<'_>) -> bool {
     resource.resource_type == LOGGERS
 }
 
-/// Handles the loggers locally and forwards the other resources, then merges the results in the order of the request.
+/// Handles the loggers locally and forwards the other resources, then merges the results in the
+/// order of the request.
 async fn handle_mixed_request(cx: &Context, body: &Body) -> Option<Reply> {
     let request = IncrementalAlterConfigsRequest::decode(&mut body.reader(), cx.version).ok()?;
     let part = |of_loggers: bool| {

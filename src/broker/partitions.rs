@@ -1,4 +1,5 @@
-//! Finds the local replica for a topic and partition in a request, or the error that the client should get.
+//! Finds the local replica for a topic and partition in a request, or the error that the client
+//! should get.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -21,7 +22,8 @@ use super::context::Context;
 use super::purgatory::WakeCell;
 use crate::ToErrorCode as _;
 
-/// How long a request waits for a metadata change to reach this broker's replicas. Clients can learn of a change before the replicas do.
+/// How long a request waits for a metadata change to reach this broker's replicas. Clients can
+/// learn of a change before the replicas do.
 const METADATA_APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a request waits for a log to be opened.
 const LOG_OPEN_TIMEOUT: Duration = Duration::from_secs(20);
@@ -40,7 +42,8 @@ pub(crate) enum PartitionLookupError {
     Unknown(ErrorCode),
     /// This broker is not the leader.
     Elsewhere,
-    /// The metadata name this broker as the leader, but its replica has not applied that change yet.
+    /// The metadata name this broker as the leader, but its replica has not applied that change
+    /// yet.
     NotApplied,
 }
 
@@ -83,7 +86,8 @@ pub(crate) fn find_partition(
     ))
 }
 
-/// Returns the local replica of a partition that this broker leads. Fails with `NotApplied` if the replica does not know yet that it leads.
+/// Returns the local replica of a partition that this broker leads. Fails with `NotApplied` if the
+/// replica does not know yet that it leads.
 pub(crate) fn find_local_leader(
     broker: &Broker,
     topic: &TopicImage,
@@ -119,7 +123,8 @@ pub(crate) fn find_local_follower(
 }
 
 /// Selects an in-sync follower in the consumer's `rack` as the preferred read replica (KIP-392).
-/// Selects none if the partition has no leader, or if the leader itself is in that rack and the consumer can reach it.
+/// Selects none if the partition has no leader, or if the leader itself is in that rack and the
+/// consumer can reach it.
 pub(crate) fn find_replica_in_rack(
     cx: &Context,
     image: &MetadataImage,
@@ -168,7 +173,8 @@ pub(crate) async fn find_leader_replica_and_view(
     let image = cx.broker.metadata.image();
     let known = find_topic(&image, named).and_then(|topic| find_partition(topic, partition));
     let (_, known) = known.map_err(|missing| missing.error_code())?;
-    // As in Kafka, a replica checks the client's leader epoch before it answers NOT_LEADER_OR_FOLLOWER.
+    // As in Kafka, a replica checks the client's leader epoch before it answers
+    // NOT_LEADER_OR_FOLLOWER.
     if replica.is_err() && known.has_replica(cx.broker.id) {
         check_leader_epoch(known.leader_epoch, current_epoch)?;
     }
@@ -178,8 +184,9 @@ pub(crate) async fn find_leader_replica_and_view(
     Ok((replica, led))
 }
 
-/// Returns the replica and a view of a partition that this broker follows, after waiting for the log to open.
-/// Returns `None` if this broker is not a follower of the partition, or if the partition has no leader.
+/// Returns the replica and a view of a partition that this broker follows, after waiting for the
+/// log to open. Returns `None` if this broker is not a follower of the partition, or if the
+/// partition has no leader.
 pub(crate) async fn find_follower_replica_and_view(
     cx: &Context,
     named: TopicNameOrId<'_>,
@@ -220,7 +227,8 @@ pub(crate) async fn await_local_leader(
     found.map_err(|missing| missing.error_code())
 }
 
-/// Refuses a client whose leader epoch differs from the one that this broker knows. An epoch of -1 is not checked.
+/// Refuses a client whose leader epoch differs from the one that this broker knows. An epoch of -1
+/// is not checked.
 pub(crate) fn check_leader_epoch(known: LeaderEpoch, claimed: i32) -> Result<(), ErrorCode> {
     match LeaderEpoch::from_wire(claimed) {
         Some(claimed) if claimed < known => Err(ErrorCode::FencedLeaderEpoch),
@@ -229,9 +237,11 @@ pub(crate) fn check_leader_epoch(known: LeaderEpoch, claimed: i32) -> Result<(),
     }
 }
 
-/// Waits until the replica's log is open and the replica leads in `leader_epoch` or later. Returns a view of the replica's state.
+/// Waits until the replica's log is open and the replica leads in `leader_epoch` or later. Returns
+/// a view of the replica's state.
 ///
-/// A view from an earlier epoch must not be used. Another broker may have led in between, and reported higher offsets to clients.
+/// A view from an earlier epoch must not be used. Another broker may have led in between, and
+/// reported higher offsets to clients.
 pub(crate) async fn await_leader_view(
     cx: &Context,
     replica: &Arc<Replica>,
@@ -247,8 +257,8 @@ pub(crate) async fn await_leader_view(
     await_replica_state(cx, replica, pick).await
 }
 
-/// Waits until `pick` returns `Some` for the replica's published state, and meanwhile asks the replica to open its log.
-/// Fails with `OFFSET_NOT_AVAILABLE` after `LOG_OPEN_TIMEOUT`.
+/// Waits until `pick` returns `Some` for the replica's published state, and meanwhile asks the
+/// replica to open its log. Fails with `OFFSET_NOT_AVAILABLE` after `LOG_OPEN_TIMEOUT`.
 async fn await_replica_state<T>(
     cx: &Context,
     replica: &Arc<Replica>,
@@ -280,7 +290,8 @@ async fn await_replica_state<T>(
     .await
 }
 
-/// Waits until the metadata of `version` have been applied to this broker's replicas. Returns `false` on timeout.
+/// Waits until the metadata of `version` have been applied to this broker's replicas. Returns
+/// `false` on timeout.
 pub(crate) async fn await_metadata_applied(broker: &Broker, version: ImageVersion) -> bool {
     let mut applied = broker.applied.subscribe();
     let reached = applied.wait_for(|applied| *applied >= version);
@@ -295,7 +306,8 @@ pub(crate) fn is_metadata_applied(broker: &Broker, image: &MetadataImage) -> boo
     *broker.applied.borrow() >= image.version()
 }
 
-/// The leader and leader epoch of a partition, for a client that asked the wrong broker. `None` if there is no leader.
+/// The leader and leader epoch of a partition, for a client that asked the wrong broker. `None` if
+/// there is no leader.
 pub(crate) fn leader_hint(
     image: &MetadataImage,
     topic: TopicId,
@@ -306,7 +318,8 @@ pub(crate) fn leader_hint(
     Some((partition.leader?, partition.leader_epoch.get()))
 }
 
-/// Whether a broker is advertised to clients. A fenced broker is not, because its registered address may be unreachable.
+/// Whether a broker is advertised to clients. A fenced broker is not, because its registered
+/// address may be unreachable.
 pub(crate) fn is_advertised_to_clients(broker: &BrokerImage) -> bool {
     !broker.is_fenced
 }

@@ -1,10 +1,12 @@
-//! Public items that remain only for compatibility with earlier releases. [`contact`](crate::contact) has replaced them.
+//! Public items that remain only for compatibility with earlier releases.
+//! [`contact`](crate::contact) has replaced them.
 
 use ottla_storage::time::MonoMillis;
 
 use crate::contact::Contact;
 
-/// An empty type that remains for API compatibility. Pauses of this process are now detected by [`Contact`].
+/// An empty type that remains for API compatibility. Pauses of this process are now detected by
+/// [`Contact`].
 #[derive(Debug)]
 pub struct Pauses(pub(crate) ());
 

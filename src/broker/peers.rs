@@ -17,7 +17,8 @@ pub(crate) const CLIENT_ID: &str = ottla_net::peers::BROKER_CLIENT_ID;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ConnectionKind {
     Shared,
-    /// A connection that no other request shares, for a request that may take long. See [`Peers::call_alone`].
+    /// A connection that no other request shares, for a request that may take long. See
+    /// [`Peers::call_alone`].
     Exclusive,
 }
 
@@ -34,10 +35,12 @@ impl Broker {
             .is_ok()
     }
 
-    /// Sends a request to the broker `to` in the API's newest version, and passes the response to `read`.
+    /// Sends a request to the broker `to` in the API's newest version, and passes the response to
+    /// `read`.
     ///
-    /// `is_right` says whether `to` is still the right recipient according to the metadata. The call fails as soon as `is_right` returns
-    /// `false`, so a hung broker blocks the caller only until the failover.
+    /// `is_right` says whether `to` is still the right recipient according to the metadata. The
+    /// call fails as soon as `is_right` returns `false`, so a hung broker blocks the caller only
+    /// until the failover.
     pub(crate) async fn ask_peer<R: Request + Send + 'static, T>(
         &self,
         to: BrokerId,

@@ -1,5 +1,5 @@
-//! The periodic work of the replicas: retention, the expiry of producers, and the removal of lagging followers from the ISR. Idle
-//! fetch sessions and clients' metrics expire here too.
+//! The periodic work of the replicas: retention, the expiry of producers, and the removal of
+//! lagging followers from the ISR. Idle fetch sessions and clients' metrics expire here too.
 //!
 //! One task, on the thread that applies metadata, starts this work for all partitions.
 //! Each kind of work visits only the replicas for which it is due.
@@ -14,12 +14,15 @@ use ottla_telemetry::holdings::Kind;
 
 use super::{Broker, client_memory};
 
-/// The number of partitions that `run_periodically` visits before it yields to the thread's other tasks.
+/// The number of partitions that `run_periodically` visits before it yields to the thread's other
+/// tasks.
 const PARTITIONS_PER_YIELD: usize = 16;
 
-/// The maximum delay from startup to the first retention check, as in Kafka. A node that restarts often thus still deletes old data.
+/// The maximum delay from startup to the first retention check, as in Kafka. A node that restarts
+/// often thus still deletes old data.
 const FIRST_RETENTION_CHECK_DELAY_MAX: Duration = Duration::from_secs(30);
-/// Long work on one partition is done in slices. This is the pause between two slices, during which producers can use the partition.
+/// Long work on one partition is done in slices. This is the pause between two slices, during which
+/// producers can use the partition.
 const PAUSE_BETWEEN_WORK_SLICES: Duration = Duration::from_millis(1);
 
 /// How often a leader with a pending handover checks whether it has held writes for long enough.
@@ -30,7 +33,8 @@ const CLIENT_STATE_EXPIRY_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(super) async fn run(broker: &Arc<Broker>) {
     let storage = &broker.config.storage;
-    // With this interval, the leader notices a lagging follower within about 1.5 times replica.lag.time.max.ms.
+    // With this interval, the leader notices a lagging follower within about 1.5 times
+    // replica.lag.time.max.ms.
     let isr_check_interval = broker.config.replica.lag_max / 2;
     let retention_interval = storage.retention_check_interval;
     let first_retention = retention_interval.min(FIRST_RETENTION_CHECK_DELAY_MAX);
@@ -54,8 +58,8 @@ pub(super) async fn run(broker: &Arc<Broker>) {
     );
 }
 
-/// Wakes the leaders that `delta` asks for a handover, regularly until it ends. They hold writes for a limited time, and no other
-/// event may reach them when that time is over.
+/// Wakes the leaders that `delta` asks for a handover, regularly until it ends. They hold writes
+/// for a limited time, and no other event may reach them when that time is over.
 pub(super) fn watch_handovers(broker: &Broker, delta: &MetadataDelta) {
     let me = broker.id;
     let is_asked = move |it: &PartitionImage| it.is_handing_over && it.leader == Some(me);
@@ -117,7 +121,8 @@ async fn run_periodically(broker: &Broker, first: Duration, interval: Duration, 
             replica.attend(chore);
             while replica.has_more_of(chore) {
                 tokio::time::sleep(PAUSE_BETWEEN_WORK_SLICES).await;
-                // Check again: on a busy partition, another thread may have finished the work during the pause.
+                // Check again: on a busy partition, another thread may have finished the work
+                // during the pause.
                 if replica.has_more_of(chore) {
                     replica.attend(chore);
                 }

@@ -1,8 +1,9 @@
-//! Checks a node's state for health problems, and adds them to the node's list of problems. Background tasks also report their own
-//! failures to that list.
+//! Checks a node's state for health problems, and adds them to the node's list of problems.
+//! Background tasks also report their own failures to that list.
 //!
-//! The check runs on each call of `Broker::problems`, so that a fixed problem disappears at once. It also runs periodically, so that
-//! the age of a problem is accurate even if nobody reads the list.
+//! The check runs on each call of `Broker::problems`, so that a fixed problem disappears at once.
+//! It also runs periodically, so that the age of a problem is accurate even if nobody reads the
+//! list.
 
 mod cleanup;
 mod cluster;
@@ -25,10 +26,12 @@ const PROBLEM_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct ProblemCheckState {
     state_reporter: Reporter,
-    /// Reports the problems that are derived from the metadata. Searching for them is expensive, so the search is repeated only when the
-    /// metadata change, or when this node becomes or stops being the controller (see `last_checked`).
+    /// Reports the problems that are derived from the metadata. Searching for them is expensive, so
+    /// the search is repeated only when the metadata change, or when this node becomes or stops
+    /// being the controller (see `last_checked`).
     metadata_reporter: Reporter,
-    /// The metadata version at the last check for problems, and whether this node was the controller at that check.
+    /// The metadata version at the last check for problems, and whether this node was the
+    /// controller at that check.
     last_checked: Option<(ImageVersion, bool)>,
 }
 
@@ -43,7 +46,8 @@ impl ProblemCheckState {
 }
 
 impl Broker {
-    /// Checks this node for problems, and returns all of them. The check may block on a disk, so do not call it on a data core.
+    /// Checks this node for problems, and returns all of them. The check may block on a disk, so do
+    /// not call it on a data core.
     pub fn problems(&self) -> Listing {
         let mut found = node::disk_problems(self);
         let mut checks = self.problem_checks.lock();
@@ -61,8 +65,8 @@ impl Broker {
             }
             checks.metadata_reporter.replace(derived, Vec::new());
         }
-        // Check for a running log recovery before checking for damage. Otherwise a recovery could find damage and finish between the
-        // checks, and the node would appear healthy.
+        // Check for a running log recovery before checking for damage. Otherwise a recovery could
+        // find damage and finish between the checks, and the node would appear healthy.
         found.extend(node::log_recovery_problem(self));
         found.extend(node::logs_in_doubt_problem(self, &image));
         found.extend(node::replica_problems(self));
@@ -85,7 +89,8 @@ impl Broker {
         self.problem_list().list(self.id.get())
     }
 
-    /// Periodically checks this node for problems and logs the changes in the list, until the future is dropped.
+    /// Periodically checks this node for problems and logs the changes in the list, until the
+    /// future is dropped.
     pub async fn watch_problems(self: Arc<Self>) {
         let mut logged = Vec::new();
         loop {

@@ -1,8 +1,11 @@
-//! Supports requests that are *parked*, which means that they wait for new records or for the high watermark.
+//! Supports requests that are *parked*, which means that they wait for new records or for the high
+//! watermark.
 //!
-//! - The number of parked fetches is limited. Beyond the limit, a fetch is answered at once with the available records. A produce
-//!   request can always wait, because each connection already limits its requests in flight.
-//! - A request waits on the thread that received it. A wake-up from the same thread costs only a push to that thread's run queue.
+//! - The number of parked fetches is limited. Beyond the limit, a fetch is answered at once with
+//!   the available records. A produce request can always wait, because each connection already
+//!   limits its requests in flight.
+//! - A request waits on the thread that received it. A wake-up from the same thread costs only a
+//!   push to that thread's run queue.
 //! - When the node shuts down, all parked fetches are woken, and no more are parked.
 
 use std::sync::Arc;
@@ -19,7 +22,8 @@ use tokio::sync::futures::OwnedNotified;
 pub(crate) struct WakeCell(Mutex<Option<Waker>>);
 
 impl WakeCell {
-    /// Registers the waker. Check the awaited condition again afterwards, so that no wake-up is missed.
+    /// Registers the waker. Check the awaited condition again afterwards, so that no wake-up is
+    /// missed.
     pub(crate) fn register_waker(&self, waker: &Waker) {
         let mut cell = self.0.lock();
         if !cell.as_ref().is_some_and(|known| known.will_wake(waker)) {
@@ -61,7 +65,8 @@ impl Purgatory {
         })
     }
 
-    /// Wakes all waiting fetches, and makes later fetches return without waiting. Called when the node stops.
+    /// Wakes all waiting fetches, and makes later fetches return without waiting. Called when the
+    /// node stops.
     pub fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
         self.closing.notify_waiters();
@@ -80,7 +85,8 @@ impl Purgatory {
         }
     }
 
-    /// Reserves a slot in which a fetch may wait. Returns `None` if all slots are taken or the node is stopping.
+    /// Reserves a slot in which a fetch may wait. Returns `None` if all slots are taken or the node
+    /// is stopping.
     pub(crate) fn try_reserve_slot(self: &Arc<Self>) -> Option<PurgatorySlot> {
         let closing = Box::pin(self.closing.clone().notified_owned());
         let place = PurgatorySlot {

@@ -1,9 +1,11 @@
 //! Enforces client quotas on this broker (KIP-13, 55, 124, 599).
-//! Each quota is a token bucket. A client is throttled while its bucket is overdrawn, that is, has a negative balance.
+//! Each quota is a token bucket. A client is throttled while its bucket is overdrawn, that is, has
+//! a negative balance.
 //!
-//! - A request is normally served even if it exceeds the quota. Its response carries the throttle time, during which the connection
-//!   starts no further request (KIP-219).
-//! - All connections of a quota entity share one bucket. A default quota gives each user or client id its own bucket.
+//! - A request is normally served even if it exceeds the quota. Its response carries the throttle
+//!   time, during which the connection starts no further request (KIP-219).
+//! - All connections of a quota entity share one bucket. A default quota gives each user or client
+//!   id its own bucket.
 //! - Requests from other nodes of the cluster have no quotas, and follower fetches are not charged.
 
 use std::collections::HashMap;
@@ -26,22 +28,24 @@ use super::context::{ConnectionContext, Context};
 
 pub use ottla_net::Bucket;
 
-/// No cleanup runs until there are at least this many token buckets. A cleanup removes the unused buckets, but normally keeps those
-/// with a negative balance (see `BUCKETS_MAX`).
+/// No cleanup runs until there are at least this many token buckets. A cleanup removes the unused
+/// buckets, but normally keeps those with a negative balance (see `BUCKETS_MAX`).
 const BUCKET_CLEANUP_THRESHOLD: usize = 1_024;
-/// A cleanup normally keeps an unused token bucket whose client is still over its quota. Once there are this many buckets, it removes
-/// those too. Otherwise a client could exhaust the broker's memory by inventing client ids.
+/// A cleanup normally keeps an unused token bucket whose client is still over its quota. Once there
+/// are this many buckets, it removes those too. Otherwise a client could exhaust the broker's
+/// memory by inventing client ids.
 const BUCKETS_MAX: usize = 100_000;
-/// The shortest throttle time that is applied, because timers and responses count whole milliseconds.
-/// A smaller excess over the quota is not forgiven: it counts towards the next request.
+/// The shortest throttle time that is applied, because timers and responses count whole
+/// milliseconds. A smaller excess over the quota is not forgiven: it counts towards the next
+/// request.
 const THROTTLE_MIN: Duration = Duration::from_millis(1);
 
 /// The token buckets of one broker.
 #[derive(Debug)]
 pub struct Quotas {
     windows: QuotaWindows,
-    /// The hasher that turns a quota type, user and client id into a key of `buckets`. Only the hash is stored, because a user name or
-    /// client id can be 32 KiB long.
+    /// The hasher that turns a quota type, user and client id into a key of `buckets`. Only the
+    /// hash is stored, because a user name or client id can be 32 KiB long.
     hasher: RandomState,
     buckets: Mutex<Buckets>,
     /// The sum of the throttle times that clients were given, in milliseconds.
@@ -66,8 +70,8 @@ struct AppliedQuota {
 #[derive(Debug, Default)]
 pub struct Allowance {
     cached: Mutex<CachedClientQuotas>,
-    /// When the latest throttle ends, in microseconds of uptime, or 0 if there is no throttle. `remaining_throttle` resets the field to 0
-    /// once that time has passed.
+    /// When the latest throttle ends, in microseconds of uptime, or 0 if there is no throttle.
+    /// `remaining_throttle` resets the field to 0 once that time has passed.
     until: AtomicU64,
 }
 
@@ -80,7 +84,8 @@ struct CachedClientQuotas {
     limits: Vec<AppliedQuota>,
 }
 
-/// Whether `api` is exempt from quotas. Brokers send these requests to each other on behalf of many clients.
+/// Whether `api` is exempt from quotas. Brokers send these requests to each other on behalf of many
+/// clients.
 pub(super) fn is_exempt_from_quotas(api: ApiKey) -> bool {
     matches!(
         api,
@@ -143,8 +148,8 @@ impl Buckets {
     }
 }
 
-/// Finds the most specific entity with a quota for `key`. As in Kafka, a named user comes first, then the default user, and then
-/// entities with only a client id.
+/// Finds the most specific entity with a quota for `key`. As in Kafka, a named user comes first,
+/// then the default user, and then entities with only a client id.
 fn most_specific_quota(
     quotas: &QuotasImage,
     key: QuotaKey,
@@ -184,7 +189,8 @@ impl Allowance {
         Some(wait).filter(|wait| !wait.is_zero())
     }
 
-    /// Throttles the connection for at least `wait` from now. Does nothing if `wait` is shorter than `THROTTLE_MIN`.
+    /// Throttles the connection for at least `wait` from now. Does nothing if `wait` is shorter
+    /// than `THROTTLE_MIN`.
     pub(super) fn throttle_for(&self, wait: Duration) {
         if wait >= THROTTLE_MIN {
             let until = u64::try_from((clock::uptime() + wait).as_micros()).unwrap_or(u64::MAX);
@@ -236,7 +242,8 @@ impl QuotaMeter<'_> {
         self.find_quota(key).map_or(Duration::ZERO, take)
     }
 
-    /// Deducts `amount` from the client's quota, and throttles the connection if necessary. Returns the throttle time.
+    /// Deducts `amount` from the client's quota, and throttles the connection if necessary. Returns
+    /// the throttle time.
     pub(super) fn charge_and_throttle(self, key: QuotaKey, amount: f64) -> Duration {
         let wait = self.charge_without_throttling(key, amount);
         if !wait.is_zero() {
@@ -269,15 +276,17 @@ impl Context {
             .charge_and_throttle(QuotaKey::ConsumerByteRate, count_as_f64(bytes));
     }
 
-    /// Whether the client exceeds its fetch quota by enough to be throttled. If so, this also throttles the connection.
+    /// Whether the client exceeds its fetch quota by enough to be throttled. If so, this also
+    /// throttles the connection.
     pub(super) fn throttle_if_over_fetch_quota(&self) -> bool {
         self.quota_meter()
             .charge_and_throttle(QuotaKey::ConsumerByteRate, 0.0)
             >= THROTTLE_MIN
     }
 
-    /// The maximum size of this client's fetch responses in bytes, or `None` if the client has no fetch quota.
-    /// The limit is the quota for one window, so a single response throttles the client for at most about one window.
+    /// The maximum size of this client's fetch responses in bytes, or `None` if the client has no
+    /// fetch quota. The limit is the quota for one window, so a single response throttles the
+    /// client for at most about one window.
     pub(super) fn fetch_bytes_limit(&self) -> Option<u64> {
         let bytes = self
             .quota_meter()
@@ -292,8 +301,8 @@ impl Context {
         Some(bytes as u64)
     }
 
-    /// Starts metering a request that creates or deletes partitions. `strict_since` is the first API version whose clients understand
-    /// `THROTTLING_QUOTA_EXCEEDED`.
+    /// Starts metering a request that creates or deletes partitions. `strict_since` is the first
+    /// API version whose clients understand `THROTTLING_QUOTA_EXCEEDED`.
     pub(super) fn controller_mutation_budget(
         &self,
         strict_since: i16,
@@ -314,14 +323,16 @@ impl Context {
 pub(super) struct ControllerMutationBudget<'a> {
     cx: &'a Context,
     /// The number of partitions that may still be created or deleted.
-    /// `None` means no limit: there is no quota, or the client is too old to understand a refusal and is throttled instead.
+    /// `None` means no limit: there is no quota, or the client is too old to understand a refusal
+    /// and is throttled instead.
     left: Option<f64>,
     has_refused: bool,
 }
 
 impl ControllerMutationBudget<'_> {
-    /// Returns whether `partitions` partitions may be created or deleted, and if so deducts them from the request's budget.
-    /// A change of any size is admitted while the budget is not negative.
+    /// Returns whether `partitions` partitions may be created or deleted, and if so deducts them
+    /// from the request's budget. A change of any size is admitted while the budget is not
+    /// negative.
     pub(super) fn try_spend(&mut self, partitions: u64) -> bool {
         let Some(left) = &mut self.left else {
             return true;
@@ -334,8 +345,9 @@ impl ControllerMutationBudget<'_> {
         is_admitted
     }
 
-    /// Charges the mutation quota for the partitions that were actually created or deleted. A client that understands
-    /// `THROTTLING_QUOTA_EXCEEDED` is throttled only if part of its request was refused.
+    /// Charges the mutation quota for the partitions that were actually created or deleted. A
+    /// client that understands `THROTTLING_QUOTA_EXCEEDED` is throttled only if part of its request
+    /// was refused.
     pub(super) fn charge_quota(self, partitions: u64) {
         let meter = self.cx.quota_meter();
         let key = QuotaKey::ControllerMutationRate;

@@ -1,11 +1,13 @@
-//! Invariant X7: refuses clients' changes to a standby (a mirrored copy of another cluster), or to a cluster that was made read-only
-//! (decision 0052). `refuses_api` lists the affected APIs.
+//! Invariant X7: refuses clients' changes to a standby (a mirrored copy of another cluster), or to
+//! a cluster that was made read-only (decision 0052). `refuses_api` lists the affected APIs.
 //!
-//! A switch that has made the cluster read-only can still be undone. Applications are then only *paused*: they get errors that their
-//! libraries retry or, in an open transaction, abort. The errors of a standby are final.
+//! A switch that has made the cluster read-only can still be undone. Applications are then only
+//! *paused*: they get errors that their libraries retry or, in an open transaction, abort. The
+//! errors of a standby are final.
 //!
-//! This module does not check topic settings or schemas. The controller checks topic settings, because some of them can be changed on
-//! a standby. The schema registry refuses schema changes with its own error message.
+//! This module does not check topic settings or schemas. The controller checks topic settings,
+//! because some of them can be changed on a standby. The schema registry refuses schema changes
+//! with its own error message.
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::mirror::ReadOnly;
@@ -16,27 +18,31 @@ use ottla_wire::header::OWN_CLIENT_ID;
 
 use crate::context::Context;
 
-/// If the request must be refused because the cluster is read-only, returns why the cluster is read-only.
-/// Call this function after authorization, so that an unauthorized client learns nothing about the cluster's state.
+/// If the request must be refused because the cluster is read-only, returns why the cluster is
+/// read-only. Call this function after authorization, so that an unauthorized client learns nothing
+/// about the cluster's state.
 pub(crate) fn refusal_reason(cx: &Context) -> Option<ReadOnly> {
     refusal_reason_in_image(cx, &cx.broker.metadata.load())
 }
 
-/// If the request must be refused because the cluster is read-only, returns why the cluster is read-only. Unlike `refusal_reason`,
-/// this uses the given `image` instead of loading the current metadata.
+/// If the request must be refused because the cluster is read-only, returns why the cluster is
+/// read-only. Unlike `refusal_reason`, this uses the given `image` instead of loading the current
+/// metadata.
 pub(crate) fn refusal_reason_in_image(cx: &Context, image: &MetadataImage) -> Option<ReadOnly> {
     let reason = image.read_only()?;
     let copies_users = image.mirrors().site().user_export.is_some();
     (!cx.is_internal_request() && refuses_api(&reason, cx.api, copies_users)).then_some(reason)
 }
 
-/// Whether a client that the read-only cluster refuses should be able to go on later. The `ottla` command gets the reason at once.
+/// Whether a client that the read-only cluster refuses should be able to go on later. The `ottla`
+/// command gets the reason at once.
 pub(crate) fn only_pauses(cx: &Context) -> bool {
     cx.client_id.as_deref() != Some(OWN_CLIENT_ID)
         && cx.broker.metadata.load().mirrors().standby().is_none()
 }
 
-/// The error with which a request is refused on its arrival. A paused client's writes pass, and are refused by [`write_error`].
+/// The error with which a request is refused on its arrival. A paused client's writes pass, and are
+/// refused by [`write_error`].
 pub(crate) fn arrival_error(cx: &Context, image: &MetadataImage) -> Option<ErrorCode> {
     refusal_reason_in_image(cx, image)?;
     match (cx.api, only_pauses(cx)) {
@@ -45,7 +51,8 @@ pub(crate) fn arrival_error(cx: &Context, image: &MetadataImage) -> Option<Error
         (ApiKey::ShareFetch | ApiKey::ShareAcknowledge, true) => {
             Some(ErrorCode::ShareSessionNotFound)
         }
-        // The Java producer would treat `POLICY_VIOLATION` as fatal, and could then not abort its transaction.
+        // The Java producer would treat `POLICY_VIOLATION` as fatal, and could then not abort its
+        // transaction.
         (ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit, false) => {
             Some(ErrorCode::GroupAuthorizationFailed)
         }
@@ -53,8 +60,9 @@ pub(crate) fn arrival_error(cx: &Context, image: &MetadataImage) -> Option<Error
     }
 }
 
-/// The error for records or offsets that are about to be written. A switch waits for open transactions, so their producers must abort
-/// instead of retrying. A transaction that is not open yet does not get here, because its coordinator makes it wait.
+/// The error for records or offsets that are about to be written. A switch waits for open
+/// transactions, so their producers must abort instead of retrying. A transaction that is not open
+/// yet does not get here, because its coordinator makes it wait.
 pub(crate) fn write_error(cx: &Context, is_in_transaction: bool) -> ErrorCode {
     // Java clients before 2.7 cannot abort after `INVALID_PRODUCER_EPOCH`. Version 9 came with 2.8.
     let is_recent_java = cx.connection.learned.is_java.get() && cx.version >= 9;
@@ -67,15 +75,16 @@ pub(crate) fn write_error(cx: &Context, is_in_transaction: bool) -> ErrorCode {
     }
 }
 
-/// Whether a read-only cluster refuses requests of `api`. `copies_users` matters only for a standby cluster, and says whether the
-/// standby copies user credentials from its source cluster.
+/// Whether a read-only cluster refuses requests of `api`. `copies_users` matters only for a standby
+/// cluster, and says whether the standby copies user credentials from its source cluster.
 ///
-/// `EndTxn` is allowed, so that open transactions can end. Requests to join a group pass this check, because the group coordinators
-/// refuse them.
+/// `EndTxn` is allowed, so that open transactions can end. Requests to join a group pass this
+/// check, because the group coordinators refuse them.
 const fn refuses_api(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool {
     let is_standby = matches!(reason, ReadOnly::Standby(_));
     match api {
-        // A standby allows `DeleteTopics`, because deleting a topic is how an operator makes the mirror copy it again.
+        // A standby allows `DeleteTopics`, because deleting a topic is how an operator makes the
+        // mirror copy it again.
         ApiKey::DeleteTopics => !is_standby,
         ApiKey::AlterUserScramCredentials => !is_standby || copies_users,
         ApiKey::Produce
@@ -98,10 +107,11 @@ const fn refuses_api(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool
     }
 }
 
-/// Whether a client's change to a group's settings must be refused because the cluster is read-only.
+/// Whether a client's change to a group's settings must be refused because the cluster is
+/// read-only.
 ///
-/// The general check, [`refusal_reason`], does not refuse config requests, because a read-only cluster still allows changes to other
-/// settings, such as a broker's.
+/// The general check, [`refusal_reason`], does not refuse config requests, because a read-only
+/// cluster still allows changes to other settings, such as a broker's.
 pub(crate) fn refuses_group_config_changes(cx: &Context) -> bool {
     !cx.is_internal_request() && cx.broker.metadata.load().read_only().is_some()
 }
@@ -110,8 +120,9 @@ pub(crate) fn refuses_group_config_changes(cx: &Context) -> bool {
 mod tests {
     use super::*;
 
-    /// Invariant X7: a read-only cluster refuses clients' changes. A standby (a mirrored copy of another cluster) makes exceptions: topics
-    /// can be deleted, and users can be changed unless the mirror copies users.
+    /// Invariant X7: a read-only cluster refuses clients' changes. A standby (a mirrored copy of
+    /// another cluster) makes exceptions: topics can be deleted, and users can be changed unless
+    /// the mirror copies users.
     #[test]
     fn a_standby_refuses_fewer_apis_than_other_read_only_clusters() {
         let standby = ReadOnly::Standby("m".to_owned());

@@ -1,9 +1,12 @@
-//! Tracks the brokers that are live or have just been fenced, so that `Metadata` can list a dead broker for a few more seconds.
+//! Tracks the brokers that are live or have just been fenced, so that `Metadata` can list a dead
+//! broker for a few more seconds.
 //!
-//! This helps librdkafka, which stalls for a second if a response names a new leader and no longer lists the old leader's broker.
+//! This helps librdkafka, which stalls for a second if a response names a new leader and no longer
+//! lists the old leader's broker.
 //!
-//! A response lists dead brokers only if the client is librdkafka and the request names specific topics. Other clients cache the broker
-//! list for minutes. With a dead broker in that list, each admin call that they send to all brokers would fail.
+//! A response lists dead brokers only if the client is librdkafka and the request names specific
+//! topics. Other clients cache the broker list for minutes. With a dead broker in that list, each
+//! admin call that they send to all brokers would fail.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -13,14 +16,15 @@ use ottla_metadata::{BrokerId, MetadataDelta};
 use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
-/// How long `Metadata` responses may still list a broker after it was fenced. This is long enough for librdkafka, which asks for
-/// metadata within a second of losing a leader.
+/// How long `Metadata` responses may still list a broker after it was fenced. This is long enough
+/// for librdkafka, which asks for metadata within a second of losing a leader.
 const DEAD_BROKER_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// For each broker, the time until which `Metadata` responses may list it even if it is fenced.
 ///
-/// Live brokers already have an entry, with no time limit. That entry is needed when a request sees that a broker has been fenced
-/// before this map is updated, because the response must still list that broker.
+/// Live brokers already have an entry, with no time limit. That entry is needed when a request sees
+/// that a broker has been fenced before this map is updated, because the response must still list
+/// that broker.
 #[derive(Debug, Default)]
 pub(crate) struct RecentlyLiveBrokers(Mutex<BTreeMap<BrokerId, MonoMillis>>);
 
@@ -28,8 +32,9 @@ impl RecentlyLiveBrokers {
     pub(crate) fn apply_delta(&self, now: MonoMillis, delta: &MetadataDelta) {
         let mut listed = self.lock();
         for (id, change) in &delta.brokers {
-            // A fenced broker stays listed for a grace period, so that librdkafka does not stall when it learns of the new leaders.
-            // A broker in controlled shutdown gets no grace period, because its leaderships move before it is fenced.
+            // A fenced broker stays listed for a grace period, so that librdkafka does not stall
+            // when it learns of the new leaders. A broker in controlled shutdown gets no grace
+            // period, because its leaderships move before it is fenced.
             match change
                 .new
                 .as_ref()

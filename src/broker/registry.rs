@@ -1,6 +1,8 @@
-//! The broker's part of the schema registry. It authorizes each call, routes it to the leader of `_schemas`, and audits changes.
+//! The broker's part of the schema registry. It authorizes each call, routes it to the leader of
+//! `_schemas`, and audits changes.
 //!
-//! Calls arrive over HTTP or in a `CallRegistry` request. A broker starts its registry thread only when that thread is first needed.
+//! Calls arrive over HTTP or in a `CallRegistry` request. A broker starts its registry thread only
+//! when that thread is first needed.
 
 pub(crate) mod admission;
 mod parsers;
@@ -121,8 +123,9 @@ pub(crate) fn on_metadata_change(broker: &Broker, image: &Arc<MetadataImage>) {
         batch_bytes_max: config.map_or(0, |it| it.batch_size_max.min(it.segment_size) as usize),
     };
     let schemas = &broker.schemas;
-    // Pass an empty delta, because the registry does not need to know which topics were deleted. With the real delta, the deletions
-    // would be queued for the registry's thread, which may not be running.
+    // Pass an empty delta, because the registry does not need to know which topics were deleted.
+    // With the real delta, the deletions would be queued for the registry's thread, which may not
+    // be running.
     schemas
         .machine
         .metadata_changed(&MetadataDelta::default(), image, settings);
@@ -153,8 +156,9 @@ impl Broker {
         })
     }
 
-    /// Keeps the schema registry's status (`registry_summary`) up to date until the future is dropped. First installs `selects`, the
-    /// function with which the registry checks whether a mirror copies `_schemas`.
+    /// Keeps the schema registry's status (`registry_summary`) up to date until the future is
+    /// dropped. First installs `selects`, the function with which the registry checks whether a
+    /// mirror copies `_schemas`.
     pub async fn attend_registry(&self, selects: Selects) {
         self.schemas.selects.get_or_init(|| selects);
         let Some(mut summaries) = self.schemas.machine.take_jobs() else {
@@ -165,7 +169,8 @@ impl Broker {
         }
     }
 
-    /// The schema registry's latest status, if this broker leads the `_schemas` partition and has produced a status.
+    /// The schema registry's latest status, if this broker leads the `_schemas` partition and has
+    /// produced a status.
     pub fn registry_summary(&self) -> Option<Summary> {
         let latest = self.schemas.summary.lock();
         latest
@@ -180,7 +185,8 @@ impl Broker {
     }
 }
 
-/// Authorizes and answers a schema registry call. The call runs in its own task, so it completes even if the client disconnects.
+/// Authorizes and answers a schema registry call. The call runs in its own task, so it completes
+/// even if the client disconnects.
 pub(crate) async fn authorize_and_answer(
     cx: Context,
     origin: Origin,
@@ -236,14 +242,15 @@ fn check_enabled(broker: &Broker, image: &MetadataImage) -> Result<(), Refusal> 
     Ok(())
 }
 
-/// Whether the topic `name` must not be auto-created. This holds for `_schemas` while the built-in schema registry is enabled.
-/// The registry would mistake an auto-created `_schemas` for the topic of an external registry.
+/// Whether the topic `name` must not be auto-created. This holds for `_schemas` while the built-in
+/// schema registry is enabled. The registry would mistake an auto-created `_schemas` for the topic
+/// of an external registry.
 pub(crate) fn is_created_by_registry(broker: &Broker, image: &MetadataImage, name: &str) -> bool {
     name == TOPIC && check_enabled(broker, image).is_ok()
 }
 
-/// Returns a problem if some topics require valid schema ids but the broker cannot verify any id. That happens when the schema
-/// registry is turned off or `_schemas` was deleted.
+/// Returns a problem if some topics require valid schema ids but the broker cannot verify any id.
+/// That happens when the schema registry is turned off or `_schemas` was deleted.
 pub(crate) fn schema_validation_problem(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
     let cause = if check_enabled(broker, image).is_err() {
         "the schema registry is turned off"
@@ -312,8 +319,8 @@ fn authorize(broker: &Broker, origin: &Origin, call: &Call) -> Result<(), Refusa
             "the cluster in order to choose an id",
         )?;
     }
-    // If _schemas belongs to an external registry, require read access to the topic. Otherwise a client could read the schemas here,
-    // bypassing the external registry's access rules.
+    // If _schemas belongs to an external registry, require read access to the topic. Otherwise a
+    // client could read the schemas here, bypassing the external registry's access rules.
     let image = broker.metadata.load();
     if image.topics().by_name(TOPIC).is_some() && !image.is_registry_topic(TOPIC) {
         require(
@@ -339,8 +346,8 @@ async fn audit_call(
         || Resource::Cluster.to_string(),
         |it| format!("Subject:{it}"),
     );
-    // Copy the body of a successful response to the audit log, but only up to its `guid` field. For a new schema, that part has the
-    // schema's version and id.
+    // Copy the body of a successful response to the audit log, but only up to its `guid` field. For
+    // a new schema, that part has the schema's version and id.
     let outcome = reply
         .body
         .split(",\"guid\":")

@@ -1,7 +1,9 @@
-//! Invariant A1: a broker authorizes a request before forwarding it, because the controller may have no authorizer configured.
+//! Invariant A1: a broker authorizes a request before forwarding it, because the controller may
+//! have no authorizer configured.
 //!
-//! Only the handlers know which permissions a request needs. The broker therefore does a dry run, called a *rehearsal*: it runs the
-//! handler as if there were no controller, so nothing is changed. The broker then forwards only the items that were not denied.
+//! Only the handlers know which permissions a request needs. The broker therefore does a dry run,
+//! called a *rehearsal*: it runs the handler as if there were no controller, so nothing is changed.
+//! The broker then forwards only the items that were not denied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -35,8 +37,9 @@ impl Context {
         self.connection.learned.rehearsal.is_some()
     }
 
-    /// Records that an authorization check has failed, so that the denied items are not forwarded to the controller.
-    /// This has an effect only during the local dry run that precedes forwarding.
+    /// Records that an authorization check has failed, so that the denied items are not forwarded
+    /// to the controller. This has an effect only during the local dry run that precedes
+    /// forwarding.
     pub(crate) fn note_unauthorized(&self) {
         if let Some(has_denied) = &self.connection.learned.rehearsal {
             has_denied.store(true, Ordering::Relaxed);
@@ -75,11 +78,12 @@ pub(crate) async fn forward_if_authorized(cx: Context, body: Body) -> Reply {
     }
 }
 
-/// Whether a request item, such as one topic, should be forwarded to the controller. `code` is the item's result in this broker's
-/// dry run of the request.
+/// Whether a request item, such as one topic, should be forwarded to the controller. `code` is the
+/// item's result in this broker's dry run of the request.
 ///
-/// The dry run acts as if there were no controller, so `NOT_CONTROLLER` means that the item is valid and authorized. An item with a
-/// quota error is forwarded too, because the controller enforces the mutation quota.
+/// The dry run acts as if there were no controller, so `NOT_CONTROLLER` means that the item is
+/// valid and authorized. An item with a quota error is forwarded too, because the controller
+/// enforces the mutation quota.
 fn passed_dry_run(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -89,9 +93,10 @@ fn passed_dry_run(code: ErrorCode) -> bool {
 
 /// Forwards only the authorized items of a request, such as some of its topics, to the controller.
 ///
-/// `rehearsed` is the response from a local dry run of the request, and shows which items passed. Returns that response with the
-/// controller's results merged in. Only the five APIs below authorize each item separately. For other APIs, nothing is forwarded
-/// and `rehearsed` is returned unchanged.
+/// `rehearsed` is the response from a local dry run of the request, and shows which items passed.
+/// Returns that response with the controller's results merged in. Only the five APIs below
+/// authorize each item separately. For other APIs, nothing is forwarded and `rehearsed` is returned
+/// unchanged.
 async fn forward_authorized_items(cx: &Context, body: &Body, rehearsed: Reply) -> Option<Reply> {
     macro_rules! forward {
         ($request:ident . $items:ident, $results:ident, |$it:ident| $key:expr $(, $redact:path)?) => {
@@ -157,7 +162,8 @@ async fn forward_authorized_items(cx: &Context, body: &Body, rehearsed: Reply) -
             })
         }
         ApiKey::DeleteTopics => {
-            // Make one lookup key for the topic's name and one for its id. A result may have both, while the request has only one of them.
+            // Make one lookup key for the topic's name and one for its id. A result may have both,
+            // while the request has only one of them.
             let keys = |name: Option<&str>, id: uuid::Uuid| {
                 let keys = [
                     name.map(|name| key(0, &name)),

@@ -1,5 +1,6 @@
-//! Serves a Kafka request that was relayed to this broker on behalf of a user, for example by the HTTP listener.
-//! Handlers and ACLs apply as if the user had connected directly. The request runs on the thread pool for long requests.
+//! Serves a Kafka request that was relayed to this broker on behalf of a user, for example by the
+//! HTTP listener. Handlers and ACLs apply as if the user had connected directly. The request runs
+//! on the thread pool for long requests.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -25,7 +26,8 @@ use super::dispatch::{Dispatcher, SIZE_PREFIX_BYTES};
 use super::quota::QuotaMeter;
 use super::reply::{Reply, Response, Served, Service as _};
 
-/// Serves an encoded `RelayCall`, and returns the response without its size prefix. The result is empty if there is no response.
+/// Serves an encoded `RelayCall`, and returns the response without its size prefix. The result is
+/// empty if there is no response.
 pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
     let own = broker.clone();
     let work = move |core| async move {
@@ -63,8 +65,8 @@ pub async fn answer(broker: Arc<Broker>, body: Bytes) -> Vec<u8> {
         .unwrap_or_default()
 }
 
-/// Handles a `Produce` request that was relayed on a user's behalf, for example by the HTTP listener. Records the handling time for the
-/// request metrics and the `request_percentage` quota.
+/// Handles a `Produce` request that was relayed on a user's behalf, for example by the HTTP
+/// listener. Records the handling time for the request metrics and the `request_percentage` quota.
 async fn handle_relayed_produce(dispatcher: &Dispatcher, frame: &[u8]) -> Reply {
     let began = clock::uptime();
     let mut local = Duration::ZERO;
@@ -89,8 +91,9 @@ async fn handle_relayed_produce(dispatcher: &Dispatcher, frame: &[u8]) -> Reply 
     reply
 }
 
-/// A relayed Produce request without topics asks how long its user must wait for its quotas, and costs nothing. The relaying node
-/// enforces that wait, because the broker has no connection that it could pause. Returns `None` for any other request.
+/// A relayed Produce request without topics asks how long its user must wait for its quotas, and
+/// costs nothing. The relaying node enforces that wait, because the broker has no connection that
+/// it could pause. Returns `None` for any other request.
 fn answer_about_quota(
     broker: &Broker,
     connection: &ConnectionContext,

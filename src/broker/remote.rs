@@ -1,7 +1,9 @@
-//! Connects the handlers to the tiering thread, which makes all requests to the object store (decision 0039).
+//! Connects the handlers to the tiering thread, which makes all requests to the object store
+//! (decision 0039).
 //!
-//! Handlers read tiered records only from the local disk cache. After a cache miss, the tiering thread downloads the chunk (an object
-//! with consecutive batches), even if the reader has stopped waiting.
+//! Handlers read tiered records only from the local disk cache. After a cache miss, the tiering
+//! thread downloads the chunk (an object with consecutive batches), even if the reader has stopped
+//! waiting.
 
 pub mod cache;
 mod lookup;
@@ -38,21 +40,26 @@ pub enum Call {
     Describe(Answer<Vec<u8>>),
     /// A `ManageRemote` request, with its action. The answer is JSON.
     Manage(String, Answer<Vec<u8>>),
-    /// A `CoordinateRemote` request, with the encoded step that this broker should perform, such as part of a backup. The answer is JSON.
+    /// A `CoordinateRemote` request, with the encoded step that this broker should perform, such as
+    /// part of a backup. The answer is JSON.
     Coordinate(Vec<u8>, Answer<Vec<u8>>),
     /// Records a new log start offset for a tiered partition.
     StartAt(ReplicaKey, LeaderEpoch, Offset, Answer<()>),
-    /// Searches a partition's remote log by timestamp. The pair is `(offset, timestamp)`. Starting at `offset`, the search finds the first
-    /// chunk of the log that has a record at or after `timestamp`. The answer is that chunk's first offset and highest timestamp.
+    /// Searches a partition's remote log by timestamp. The pair is `(offset, timestamp)`. Starting
+    /// at `offset`, the search finds the first chunk of the log that has a record at or after
+    /// `timestamp`. The answer is that chunk's first offset and highest timestamp.
     Locate(ReplicaKey, (i64, i64), Answer<Option<(Offset, i64)>>),
-    /// Searches the backups for records that a replica has lost. The answer has the first records of the given offset range.
-    /// The `bool` is `true` if an operator has asked for the search. If it is `false`, a search that found nothing earlier is not repeated.
+    /// Searches the backups for records that a replica has lost. The answer has the first records
+    /// of the given offset range. The `bool` is `true` if an operator has asked for the search. If
+    /// it is `false`, a search that found nothing earlier is not repeated.
     Lend(ReplicaKey, Range<Offset>, bool, Answer<Option<Lent>>),
-    /// Uploads the partition's records that are due for tiering, and applies the retention limits of the local log.
+    /// Uploads the partition's records that are due for tiering, and applies the retention limits
+    /// of the local log.
     Upload(ReplicaKey, Answer<()>),
 }
 
-/// The state that the request handlers share with the tiering thread, which accesses the object store.
+/// The state that the request handlers share with the tiering thread, which accesses the object
+/// store.
 #[derive(Debug)]
 pub struct Remote {
     metadata: Publisher,
@@ -60,8 +67,8 @@ pub struct Remote {
     cache: Mutex<Cache>,
     /// Wakes the tiering thread when readers have requested chunks.
     pub wanted: Notify,
-    /// For each remote log, the offset ranges that cannot be read from the object store, because this broker has found the objects that
-    /// hold them missing or damaged.
+    /// For each remote log, the offset ranges that cannot be read from the object store, because
+    /// this broker has found the objects that hold them missing or damaged.
     pub lost: ArcSwap<BTreeMap<ReplicaKey, Vec<Range<Offset>>>>,
 }
 
@@ -82,9 +89,9 @@ impl Remote {
 
     /// Returns the metadata of the partition's log in the object store.
     ///
-    /// A caller that also needs a `LogView` of the local log must get that view first. Otherwise records could be uploaded and deleted
-    /// locally between the two calls, and appear in neither result. On a leader, getting the view first guarantees that there is no such
-    /// gap.
+    /// A caller that also needs a `LogView` of the local log must get that view first. Otherwise
+    /// records could be uploaded and deleted locally between the two calls, and appear in neither
+    /// result. On a leader, getting the view first guarantees that there is no such gap.
     pub fn log(&self, key: ReplicaKey) -> Option<RemoteLog> {
         self.metadata
             .load()
@@ -93,12 +100,14 @@ impl Remote {
             .copied()
     }
 
-    /// The log start offset that clients see. It takes both the local log and the object store into account.
+    /// The log start offset that clients see. It takes both the local log and the object store into
+    /// account.
     pub fn log_start(&self, key: ReplicaKey, local: &LogView) -> Offset {
         self.visible_start(key, local.log_start())
     }
 
-    /// The log start offset that clients see, given the start offset `local` of the local log. See [`Self::log_start`].
+    /// The log start offset that clients see, given the start offset `local` of the local log. See
+    /// [`Self::log_start`].
     pub(crate) fn visible_start(&self, key: ReplicaKey, local: Offset) -> Offset {
         let image = self.metadata.load();
         image
@@ -106,8 +115,9 @@ impl Remote {
             .visible_start(key.topic, key.partition, local)
     }
 
-    /// Returns the cached chunk of tiered records that contains `offset`. On a cache miss, requests the download and returns `None`.
-    /// Also returns `None` if the remote log does not contain `offset`.
+    /// Returns the cached chunk of tiered records that contains `offset`. On a cache miss, requests
+    /// the download and returns `None`. Also returns `None` if the remote log does not contain
+    /// `offset`.
     pub(crate) fn get_or_request_chunk_at(
         &self,
         key: ReplicaKey,
@@ -135,19 +145,21 @@ impl Remote {
     }
 
     /// A counter that increases when the cache wakes its readers, for example after a download.
-    /// Read the counter before a cache lookup, and pass the value to [`Self::poll_wakeup`] after a miss.
+    /// Read the counter before a cache lookup, and pass the value to [`Self::poll_wakeup`] after a
+    /// miss.
     pub(crate) fn wakeup_count(&self) -> u64 {
         self.cache().wakeup_count()
     }
 
-    /// Returns `Ready` once the cache has woken its readers, for example because a download has ended. `seen` is an earlier result of
-    /// `wakeup_count`, and any wakeup since then is enough.
+    /// Returns `Ready` once the cache has woken its readers, for example because a download has
+    /// ended. `seen` is an earlier result of `wakeup_count`, and any wakeup since then is enough.
     pub(crate) fn poll_wakeup(&self, seen: u64, waker: &Waker) -> Poll<()> {
         self.cache().poll_wakeup(seen, waker)
     }
 
-    /// Waits until the chunk that contains `offset` is cached, without reading ahead. Returns `None` if the remote log lacks `offset`.
-    /// The caller must apply a timeout, because the wait continues for as long as the object store keeps failing.
+    /// Waits until the chunk that contains `offset` is cached, without reading ahead. Returns
+    /// `None` if the remote log lacks `offset`. The caller must apply a timeout, because the wait
+    /// continues for as long as the object store keeps failing.
     pub(crate) async fn wait_for_chunk(
         &self,
         key: ReplicaKey,
@@ -184,7 +196,8 @@ impl Remote {
     }
 }
 
-/// Authorizes `operation` on the cluster and passes the call to the tiering thread. Returns the response's error code, message and JSON.
+/// Authorizes `operation` on the cluster and passes the call to the tiering thread. Returns the
+/// response's error code, message and JSON.
 pub(crate) async fn ask_tiering_thread_for_client(
     cx: &Context,
     operation: Operation,
@@ -204,8 +217,9 @@ pub(crate) async fn ask_tiering_thread_for_client(
 }
 
 impl Broker {
-    /// Searches the backups for the earliest available records within `offsets`. Returns the start offset and the records.
-    /// `is_ordered` means that an operator asked for the search. Otherwise a search that found nothing earlier is not repeated.
+    /// Searches the backups for the earliest available records within `offsets`. Returns the start
+    /// offset and the records. `is_ordered` means that an operator asked for the search. Otherwise
+    /// a search that found nothing earlier is not repeated.
     pub(crate) async fn find_records_in_backups(
         &self,
         key: ReplicaKey,
@@ -225,8 +239,9 @@ impl Broker {
         Ok(None)
     }
 
-    /// Asks the tiering thread to search the backups for the records at the start of `offsets`, a range that a replica has lost.
-    /// `is_ordered` is true if an operator has asked for the search. See [`Call::Lend`].
+    /// Asks the tiering thread to search the backups for the records at the start of `offsets`, a
+    /// range that a replica has lost. `is_ordered` is true if an operator has asked for the search.
+    /// See [`Call::Lend`].
     async fn search_backups_once(
         &self,
         key: ReplicaKey,
@@ -246,7 +261,8 @@ impl Broker {
             .map_err(|(_, reason)| reason)
     }
 
-    /// Asks the tiering thread of broker `to` to perform the encoded `step`, such as part of a backup. `to` may be the local broker.
+    /// Asks the tiering thread of broker `to` to perform the encoded `step`, such as part of a
+    /// backup. `to` may be the local broker.
     ///
     /// # Errors
     /// Why the broker has not answered, or why the step has failed.

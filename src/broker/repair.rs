@@ -1,9 +1,10 @@
-//! Repairs *holes*, which are offset ranges that a log lacks because of disk damage. The batches come from other replicas, tiered storage,
-//! backups, or a mirror's source cluster. Offsets that cannot be found anywhere are reported as *lost*.
+//! Repairs *holes*, which are offset ranges that a log lacks because of disk damage. The batches
+//! come from other replicas, tiered storage, backups, or a mirror's source cluster. Offsets that
+//! cannot be found anywhere are reported as *lost*.
 //!
 //! - The repair task sleeps while no replica is damaged.
-//! - A repair is retried with back-off for as long as the replica is damaged. Even lost offsets are retried, because an operator may
-//!   restore a copy.
+//! - A repair is retried with back-off for as long as the replica is damaged. Even lost offsets are
+//!   retried, because an operator may restore a copy.
 //! - The repair task never skips lost offsets. An operator can request that: see [`skip`].
 
 mod attempt;
@@ -31,23 +32,28 @@ use super::Broker;
 use schedule::RepairSchedule;
 pub use source::Loan;
 
-/// The most replicas that are repaired at once. Each repair holds one response of batches in memory.
+/// The most replicas that are repaired at once. Each repair holds one response of batches in
+/// memory.
 const CONCURRENT_REPAIRS_MAX: usize = 4;
 
-/// A local replica that has failed an integrity check, lacks offsets because of damage, or has committed records that its leader lacks.
+/// A local replica that has failed an integrity check, lacks offsets because of damage, or has
+/// committed records that its leader lacks.
 #[derive(Clone, Debug)]
 pub struct Troubled {
     /// The partition.
     pub key: ReplicaKey,
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The details of the damage. `None` while the log is closed, for example while intact batches are copied out of a damaged segment.
+    /// The details of the damage. `None` while the log is closed, for example while intact batches
+    /// are copied out of a damaged segment.
     pub condition: Option<Condition>,
-    /// The offset ranges that this replica lacks and that no other replica can supply, in ascending order.
+    /// The offset ranges that this replica lacks and that no other replica can supply, in ascending
+    /// order.
     pub lost: Vec<Range<Offset>>,
 }
 
-/// For each damaged replica, the missing offsets that the repair task has declared lost because no other replica has them.
+/// For each damaged replica, the missing offsets that the repair task has declared lost because no
+/// other replica has them.
 #[derive(Debug, Default)]
 pub(super) struct LostRanges(Mutex<BTreeMap<ReplicaKey, Vec<Range<Offset>>>>);
 
@@ -56,10 +62,12 @@ impl LostRanges {
         self.0.lock()
     }
 
-    /// Records the offset ranges in `found` as lost for the replica `key`, and returns the ones that are new.
+    /// Records the offset ranges in `found` as lost for the replica `key`, and returns the ones
+    /// that are new.
     ///
-    /// `holes` lists all ranges that the replica lacks. A range from an earlier call stays recorded as long as the replica lacks it. It
-    /// need not be in `found` again, because the other replicas may have stopped answering.
+    /// `holes` lists all ranges that the replica lacks. A range from an earlier call stays recorded
+    /// as long as the replica lacks it. It need not be in `found` again, because the other replicas
+    /// may have stopped answering.
     fn record_lost(
         &self,
         key: ReplicaKey,
@@ -77,8 +85,8 @@ impl LostRanges {
 }
 
 impl Broker {
-    /// Returns this broker's replicas that are damaged, or that have committed records which their leader lacks.
-    /// The cost does not depend on the number of healthy replicas.
+    /// Returns this broker's replicas that are damaged, or that have committed records which their
+    /// leader lacks. The cost does not depend on the number of healthy replicas.
     pub fn troubled_replicas(&self) -> Vec<Troubled> {
         let troubled = |replica: Arc<Replica>| {
             let key = replica.key();
@@ -104,7 +112,8 @@ impl Broker {
         self.replicas.damaged().into_iter().map(troubled).collect()
     }
 
-    /// Splits a replica's missing offset ranges into parts, each marked `true` if it is lost and `false` if it may still be repaired.
+    /// Splits a replica's missing offset ranges into parts, each marked `true` if it is lost and
+    /// `false` if it may still be repaired.
     pub(crate) fn split_into_lost_and_repairable(
         &self,
         key: ReplicaKey,
@@ -116,10 +125,12 @@ impl Broker {
         ranges::split_by_overlap(holes, &self.ranges_without_other_copy(key))
     }
 
-    /// Returns the offset ranges for which no other copy is known. Any record that the replica lacks within these ranges is lost.
+    /// Returns the offset ranges for which no other copy is known. Any record that the replica
+    /// lacks within these ranges is lost.
     ///
-    /// Normally these are the ranges that the repair task has declared lost. If the partition has neither another replica nor a mirror
-    /// source, the result is instead all offsets that have not been uploaded to the object store.
+    /// Normally these are the ranges that the repair task has declared lost. If the partition has
+    /// neither another replica nor a mirror source, the result is instead all offsets that have not
+    /// been uploaded to the object store.
     fn ranges_without_other_copy(&self, key: ReplicaKey) -> Vec<Range<Offset>> {
         if replicas_to_ask(&self.metadata.load(), key, self.id).is_some_and(|all| all.is_empty())
             && !self.has_mirror_source(key)
@@ -138,8 +149,9 @@ impl Broker {
     }
 }
 
-/// The brokers to ask for a partition's missing records, in order: the leader, the in-sync followers, then the other replicas.
-/// The list excludes `me`. Returns `None` if `me` has no replica of the partition.
+/// The brokers to ask for a partition's missing records, in order: the leader, the in-sync
+/// followers, then the other replicas. The list excludes `me`. Returns `None` if `me` has no
+/// replica of the partition.
 fn replicas_to_ask(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Option<Vec<BrokerId>> {
     let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
     let mut others = partition.replicas.clone();
@@ -148,7 +160,8 @@ fn replicas_to_ask(image: &MetadataImage, key: ReplicaKey, me: BrokerId) -> Opti
     Some(others)
 }
 
-/// Repairs damaged replicas until the future is dropped. Run it in a `LocalSet`, and not on a thread that serves connections.
+/// Repairs damaged replicas until the future is dropped. Run it in a `LocalSet`, and not on a
+/// thread that serves connections.
 pub async fn run(broker: Arc<Broker>) {
     let mut schedule = RepairSchedule::default();
     let mut attempts = JoinSet::new();

@@ -1,8 +1,11 @@
-//! The scrubber reads every log of this broker in the background, so that damage is found while other replicas are still intact.
+//! The scrubber reads every log of this broker in the background, so that damage is found while
+//! other replicas are still intact.
 //!
-//! - A *scheduled* pass starts once per `log.scrub.interval.ms`, and continues after a restart. A *requested* pass starts at once,
-//!   takes priority over the scheduled one, and does not survive a restart.
-//! - The scrubber only reads. The log itself reports any damage to its replica, which starts the repair.
+//! - A *scheduled* pass starts once per `log.scrub.interval.ms`, and continues after a restart. A
+//!   *requested* pass starts at once, takes priority over the scheduled one, and does not survive a
+//!   restart.
+//! - The scrubber only reads. The log itself reports any damage to its replica, which starts the
+//!   repair.
 
 mod driver;
 mod progress;
@@ -26,14 +29,17 @@ pub use driver::run;
 pub struct Pass {
     /// Whether the scrub pass is still running, that is, has logs left to verify.
     pub is_running: bool,
-    /// The number of logs that this scrub pass has to check. If the pass was resumed after a restart, this and the other counters leave out
-    /// the logs that were checked before the restart.
+    /// The number of logs that this scrub pass has to check. If the pass was resumed after a
+    /// restart, this and the other counters leave out the logs that were checked before the
+    /// restart.
     pub logs_total: u32,
-    /// The number of logs that the pass has finished with, including `logs_damaged` and `logs_unread`.
+    /// The number of logs that the pass has finished with, including `logs_damaged` and
+    /// `logs_unread`.
     pub logs_done: u32,
     /// The number of logs in which this scrub pass found damage.
     pub logs_damaged: u32,
-    /// The number of logs that the scrubber could not read completely in this pass, for example because they were offline.
+    /// The number of logs that the scrubber could not read completely in this pass, for example
+    /// because they were offline.
     pub logs_unread: u32,
     /// The bytes that the pass has verified.
     pub bytes_done: u64,
@@ -73,8 +79,8 @@ struct RequestedLogs {
 }
 
 impl Scrubber {
-    /// Requests a scrub (a check for damage) of all logs. If a pass for an earlier request is still running, the logs are added to that
-    /// pass.
+    /// Requests a scrub (a check for damage) of all logs. If a pass for an earlier request is still
+    /// running, the logs are added to that pass.
     pub(crate) fn request_scrub_of_all_logs(&self) {
         self.update_request(|request| request.is_for_all = true);
     }

@@ -1,12 +1,15 @@
 //! The partition leader's side of share groups (decision 0041).
 //!
-//! - For each group and partition, the leader keeps a *window*, which tracks the records that each member has acquired.
-//! - A share [`partition`] owns one window. It is removed once no session uses it and its pending work is done.
-//! - Each share partition has a [`driver`] task, which sends the window's *progress* to the group's coordinator to be stored.
+//! - For each group and partition, the leader keeps a *window*, which tracks the records that each
+//!   member has acquired.
+//! - A share [`partition`] owns one window. It is removed once no session uses it and its pending
+//!   work is done.
+//! - Each share partition has a [`driver`] task, which sends the window's *progress* to the group's
+//!   coordinator to be stored.
 //! - A [`session`] connects a member with the share partitions that it reads.
 //!
-//! Mutexes are locked in this order: the map of sessions, one session, the map of share partitions, one share partition, a session's inbox.
-//! No mutex is held during I/O.
+//! Mutexes are locked in this order: the map of sessions, one session, the map of share partitions,
+//! one share partition, a session's inbox. No mutex is held during I/O.
 
 pub(crate) mod acknowledge;
 mod dead_letters;
@@ -49,8 +52,9 @@ use crate::partitions::{self, PartitionLookupError, TopicNameOrId};
 use crate::read_only;
 use partition::SharePartition;
 
-/// How long a request waits for the group's coordinator to save the request's changes.
-/// This must stay below 5 seconds, because the franz-go client gives up 5 seconds after a fetch's maximum wait.
+/// How long a request waits for the group's coordinator to save the request's changes. This must
+/// stay below 5 seconds, because the franz-go client gives up 5 seconds after a fetch's maximum
+/// wait.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The maximum length of a member id. It fits a UUID with hyphens.
 const MEMBER_ID_CHARS_MAX: usize = 36;
@@ -58,16 +62,18 @@ const MEMBER_ID_CHARS_MAX: usize = 36;
 /// A topic id and a partition index from a request. The partition may not exist.
 pub(crate) type TopicIdPartition = (Uuid, i32);
 
-/// A broker's share sessions, and its delivery state for each group and partition (a `SharePartition`).
+/// A broker's share sessions, and its delivery state for each group and partition (a
+/// `SharePartition`).
 #[derive(Debug, Default)]
 pub(crate) struct ShareGroupsState {
     sessions: Arc<session::Sessions>,
     share_partitions: Mutex<BTreeMap<(GroupId, ReplicaKey), Arc<SharePartition>>>,
-    /// The source of serial numbers for this broker's requests to load a share group's progress. The coordinator uses the numbers to
-    /// tell which request is newer.
+    /// The source of serial numbers for this broker's requests to load a share group's progress.
+    /// The coordinator uses the numbers to tell which request is newer.
     load_serial: AtomicI64,
     recent_warnings: Mutex<warnings::RecentWarnings>,
-    /// When a `TakeShareTurn` request to each broker last timed out. Such a broker is not asked again for a while.
+    /// When a `TakeShareTurn` request to each broker last timed out. Such a broker is not asked
+    /// again for a while.
     silent_brokers: Mutex<BTreeMap<BrokerId, MonoMillis>>,
     downloads: Mutex<downloads::AwaitedDownloads>,
 }
@@ -100,7 +106,8 @@ impl Refusal {
         }
     }
 
-    /// Adds the error code's standard message, unless there is a message already or the code is `NONE`.
+    /// Adds the error code's standard message, unless there is a message already or the code is
+    /// `NONE`.
     pub(crate) fn with_default_message(self) -> Self {
         let Self { code, message } = self;
         Self {
@@ -126,15 +133,15 @@ impl From<ErrorCode> for Refusal {
     }
 }
 
-/// Checks that the cluster supports share groups, and that the client may perform `operation` on the group. On a read-only cluster, also
-/// refuses the APIs that such a cluster does not allow.
+/// Checks that the cluster supports share groups, and that the client may perform `operation` on
+/// the group. On a read-only cluster, also refuses the APIs that such a cluster does not allow.
 pub(crate) fn check_group_access(
     cx: &Context,
     operation: Operation,
     group: &str,
 ) -> Result<GroupId, Refusal> {
-    // A new cluster has no feature level until its first nodes have registered. Such a cluster passes this check, which is harmless
-    // because it has no group coordinators yet.
+    // A new cluster has no feature level until its first nodes have registered. Such a cluster
+    // passes this check, which is harmless because it has no group coordinators yet.
     let level = cx.broker.metadata.load().feature_level();
     if Feature::ShareGroups.needs_upgrade_from(level) {
         let message = Feature::ShareGroups.refusal().to_string();
@@ -152,7 +159,8 @@ pub(crate) fn check_group_access(
     Ok(group.into())
 }
 
-/// Like [`check_group_access`], for a member's request. It also validates the group id and the member id.
+/// Like [`check_group_access`], for a member's request. It also validates the group id and the
+/// member id.
 pub(crate) fn check_member_access(
     cx: &Context,
     group: Option<&str>,
@@ -173,7 +181,8 @@ pub(crate) fn check_member_access(
     ))
 }
 
-/// The time until which a request may wait for the coordinator to save its changes, if the wait starts now.
+/// The time until which a request may wait for the coordinator to save its changes, if the wait
+/// starts now.
 pub(crate) fn state_save_deadline() -> MonoMillis {
     clock::mono().saturating_add(SAVE_TIMEOUT)
 }

@@ -1,11 +1,14 @@
-//! Thread pools for CPU work that may take too long for a data core, such as validating a highly compressed batch.
+//! Thread pools for CPU work that may take too long for a data core, such as validating a highly
+//! compressed batch.
 //!
-//! The cost of such work is not known in advance, so it is tried with growing budgets. The data core stops once it has used up
-//! [`FIRST_ATTEMPT_BUDGET`]. The pool for short work then starts over with a larger budget. If that is also too small, the pool for long
-//! work runs the job without a limit. Short work therefore never queues behind a job with an unlimited budget.
+//! The cost of such work is not known in advance, so it is tried with growing budgets. The data
+//! core stops once it has used up [`FIRST_ATTEMPT_BUDGET`]. The pool for short work then starts
+//! over with a larger budget. If that is also too small, the pool for long work runs the job
+//! without a limit. Short work therefore never queues behind a job with an unlimited budget.
 //!
 //! - There are few threads, which limits the memory that the work uses.
-//! - A connection has at most one request in the pools' queues, because its later requests wait for the queued request.
+//! - A connection has at most one request in the pools' queues, because its later requests wait for
+//!   the queued request.
 //! - A job is skipped if its caller has stopped waiting.
 
 use std::collections::VecDeque;
@@ -16,18 +19,21 @@ use std::time::Duration;
 use ottla_platform::sync::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
-/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's former path.
+/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's
+/// former path.
 const LOG_TARGET: &str = "ottla_broker::workers";
 
-/// How much CPU work a job, such as validating a batch, may do before it has to move to the worker pools. That much work takes less
-/// than a millisecond. One unit is roughly the cost of decompressing one byte of LZ4, as in [`ottla_storage::validate::check`].
+/// How much CPU work a job, such as validating a batch, may do before it has to move to the worker
+/// pools. That much work takes less than a millisecond. One unit is roughly the cost of
+/// decompressing one byte of LZ4, as in [`ottla_storage::validate::check`].
 pub(crate) const FIRST_ATTEMPT_BUDGET: usize = 1 << 19;
-/// The CPU budget of a job in the pool for short work. One unit is roughly the cost of decompressing one byte of LZ4, so the whole
-/// budget takes tens of milliseconds.
+/// The CPU budget of a job in the pool for short work. One unit is roughly the cost of
+/// decompressing one byte of LZ4, so the whole budget takes tens of milliseconds.
 const SHORT_WORK_BUDGET: usize = 16 << 20;
 const SHORT_WORK_THREADS_MAX: usize = 2;
 const LONG_WORK_THREADS_MAX: usize = 4;
-/// The nice value of the threads for long work. It gives them a lower CPU priority than the broker's other threads.
+/// The nice value of the threads for long work. It gives them a lower CPU priority than the
+/// broker's other threads.
 const LONG_WORK_NICENESS: i32 = 5;
 
 /// A pool's thread exits after it has been idle for this long, to free its resources.
@@ -35,7 +41,8 @@ const THREAD_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A broker's thread pools for short and for long CPU work. Threads start on demand, and exit after being idle for a while.
+/// A broker's thread pools for short and for long CPU work. Threads start on demand, and exit after
+/// being idle for a while.
 #[derive(Debug)]
 pub(super) struct WorkerPools {
     short: ThreadPool,
@@ -52,8 +59,9 @@ impl Default for WorkerPools {
 }
 
 impl WorkerPools {
-    /// Runs `attempt` in the pool for short jobs. Its argument is the amount of work that it may do, and it returns `None` if that is
-    /// not enough. It is then run again in the pool for long jobs, without a limit, and must return `Some`.
+    /// Runs `attempt` in the pool for short jobs. Its argument is the amount of work that it may
+    /// do, and it returns `None` if that is not enough. It is then run again in the pool for long
+    /// jobs, without a limit, and must return `Some`.
     pub(crate) async fn run_with_growing_budget<T: Send + 'static>(
         &self,
         mut attempt: impl FnMut(usize) -> Option<T> + Send + 'static,
@@ -128,7 +136,8 @@ impl ThreadPool {
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, %error, "could not start a thread for {}", self.name);
                     if state.thread_count == 0 {
-                        // No thread exists to run the jobs, so run them here, although that blocks the caller.
+                        // No thread exists to run the jobs, so run them here, although that blocks
+                        // the caller.
                         let jobs = std::mem::take(&mut state.jobs);
                         drop(state);
                         for job in jobs {

@@ -1,9 +1,10 @@
-//! The timers for the deadlines of the requests that wait on one data core. The thread sleeps until a single wake-up time, the
-//! *alarm*, and then fires all due timers.
+//! The timers for the deadlines of the requests that wait on one data core. The thread sleeps until
+//! a single wake-up time, the *alarm*, and then fires all due timers.
 //!
 //! - Deadlines are rounded up to ticks of 4 ms, so a timer never fires early.
-//! - The alarm is never later than the first timer. Cancelling a timer does not move the alarm. Most requests are answered long before
-//!   their deadlines, and moving the alarm for each answered request would cost more than an occasional needless wake-up.
+//! - The alarm is never later than the first timer. Cancelling a timer does not move the alarm.
+//!   Most requests are answered long before their deadlines, and moving the alarm for each answered
+//!   request would cost more than an occasional needless wake-up.
 //! - The timers do not read a clock. The caller passes in the time.
 
 use std::collections::BTreeMap;
@@ -11,7 +12,8 @@ use std::task::Waker;
 
 use ottla_storage::time::MonoMillis;
 
-/// Deadlines are rounded up to a multiple of this many milliseconds (a tick). Timers in the same tick share one wake-up.
+/// Deadlines are rounded up to a multiple of this many milliseconds (a tick). Timers in the same
+/// tick share one wake-up.
 const TICK_MILLIS: u64 = 4;
 
 /// Identifies a timer until it fires or is cancelled.
@@ -35,7 +37,8 @@ impl Timers {
         self.alarm
     }
 
-    /// Sets a timer that wakes `waker` once. It is due at `deadline`, rounded up to a multiple of `TICK_MILLIS`.
+    /// Sets a timer that wakes `waker` once. It is due at `deadline`, rounded up to a multiple of
+    /// `TICK_MILLIS`.
     pub(crate) fn set(&mut self, deadline: MonoMillis, waker: Waker) -> TimerId {
         let tick = deadline.as_millis().div_ceil(TICK_MILLIS);
         let due = MonoMillis::from_millis(tick.saturating_mul(TICK_MILLIS));
@@ -54,7 +57,8 @@ impl Timers {
         self.waiting.remove(&id);
     }
 
-    /// Fires the timers that are due at `now`, and moves the next wake-up to the earliest remaining timer.
+    /// Fires the timers that are due at `now`, and moves the next wake-up to the earliest remaining
+    /// timer.
     pub(crate) fn fire_due(&mut self, now: MonoMillis) {
         while let Some(first) = self.waiting.first_entry()
             && first.key().due <= now
@@ -87,8 +91,9 @@ mod tests {
     }
 
     proptest! {
-        /// The test calls `fire_due` only at the times that `next_wake_up` returns, as a data core does. Each timer must still
-        /// fire once, within a tick of its deadline. A cancelled timer must never fire.
+        /// The test calls `fire_due` only at the times that `next_wake_up` returns, as a data core
+        /// does. Each timer must still fire once, within a tick of its deadline. A cancelled timer
+        /// must never fire.
         #[test]
         fn a_timer_fires_once_and_in_time(
             steps in prop::collection::vec((0_u64..300, 0_u64..2000, any::<bool>()), 1..40),
@@ -122,8 +127,8 @@ mod tests {
         }
     }
 
-    /// Regression: a data core woke at the deadline of every request, even of requests that were already answered.
-    /// This caused several wake-ups per record.
+    /// Regression: a data core woke at the deadline of every request, even of requests that were
+    /// already answered. This caused several wake-ups per record.
     #[test]
     fn cancelled_timers_cause_at_most_one_wake_up_per_timeout() {
         let mut timers = Timers::default();

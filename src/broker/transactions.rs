@@ -1,4 +1,5 @@
-//! The broker's part in transactions: it calls the coordinators, verifies a transaction's first write to a partition, and writes markers.
+//! The broker's part in transactions: it calls the coordinators, verifies a transaction's first
+//! write to a partition, and writes markers.
 
 mod deferred;
 mod hold;
@@ -29,8 +30,9 @@ pub(crate) fn are_enabled(image: &MetadataImage) -> bool {
     image.supports(Feature::Transactions)
 }
 
-/// Whether this broker leads the partition and the ISR is too small to commit a write. Callers then fail at once, because a waiting
-/// request would delay the requests of other transactions or groups on the same connection.
+/// Whether this broker leads the partition and the ISR is too small to commit a write. Callers then
+/// fail at once, because a waiting request would delay the requests of other transactions or groups
+/// on the same connection.
 pub(crate) fn is_leader_below_min_isr(
     broker: &Broker,
     topic: &str,
@@ -50,7 +52,8 @@ pub(crate) fn is_leader_below_min_isr(
     })
 }
 
-/// Submits an operation to this broker's coordinator for the transactional id. The caller must have authorized the client.
+/// Submits an operation to this broker's coordinator for the transactional id. The caller must have
+/// authorized the client.
 pub(crate) async fn ask_local_coordinator(
     broker: &Broker,
     id: &str,
@@ -59,7 +62,8 @@ pub(crate) async fn ask_local_coordinator(
     ask_local_coordinator_for_client(None, broker, id, operation).await
 }
 
-/// Like `ask_local_coordinator`, but also counts the memory of the transactional id's state against the limits of the client `caller`.
+/// Like `ask_local_coordinator`, but also counts the memory of the transactional id's state against
+/// the limits of the client `caller`.
 pub(crate) async fn ask_local_coordinator_for_client(
     caller: Option<Caller>,
     broker: &Broker,
@@ -94,7 +98,8 @@ pub(crate) async fn ask_local_coordinator_for_client(
             "could not get producer ids from the controller, so the producer has to retry; see \
              `ottla quorum status`"
         );
-        // Answer `COORDINATOR_LOAD_IN_PROGRESS`, because that code makes the producer retry at the same coordinator.
+        // Answer `COORDINATOR_LOAD_IN_PROGRESS`, because that code makes the producer retry at the
+        // same coordinator.
         Unserved::LoadInProgress
     })?;
     operation.supply(spare);

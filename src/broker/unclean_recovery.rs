@@ -1,8 +1,9 @@
-//! Prepares unclean elections. It asks the replicas of leaderless partitions to describe their logs, and passes the answers to the
-//! controller.
+//! Prepares unclean elections. It asks the replicas of leaderless partitions to describe their
+//! logs, and passes the answers to the controller.
 //!
-//! This runs only on the controller's node. [`Inquiry`] decides which brokers to ask, and when an election is due. Brokers are asked in
-//! parallel, with at most one request in flight to each, so a hung broker does not delay the answers of the others.
+//! This runs only on the controller's node. [`Inquiry`] decides which brokers to ask, and when an
+//! election is due. Brokers are asked in parallel, with at most one request in flight to each, so a
+//! hung broker does not delay the answers of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,21 +25,27 @@ use tokio::task::JoinSet;
 
 use crate::Broker;
 
-/// The pause before `DescribeLogs` is resent after an incomplete or outdated answer, for example while the broker's logs are opening.
+/// The pause before `DescribeLogs` is resent after an incomplete or outdated answer, for example
+/// while the broker's logs are opening.
 const INCOMPLETE_ANSWER_RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// How long to wait for a broker's answer before checking again whether an election is due. Also the pause after a failed request.
+/// How long to wait for a broker's answer before checking again whether an election is due. Also
+/// the pause after a failed request.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// The pause between two scans for elections that are due, per leaderless partition. A scan visits all those partitions, so a longer
-/// pause for more partitions limits the CPU cost. The pause applies after a scan that elects no leader.
+/// The pause between two scans for elections that are due, per leaderless partition. A scan visits
+/// all those partitions, so a longer pause for more partitions limits the CPU cost. The pause
+/// applies after a scan that elects no leader.
 const SCAN_PAUSE_PER_PARTITION: Duration = Duration::from_micros(10);
-/// A node checks whether it has become the controller after each metadata change, and otherwise at this interval.
+/// A node checks whether it has become the controller after each metadata change, and otherwise at
+/// this interval.
 const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// How long an operator's election waits for the replicas' answers. It must be shorter than the timeout of a forwarded request.
+/// How long an operator's election waits for the replicas' answers. It must be shorter than the
+/// timeout of a forwarded request.
 const MANUAL_ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 type LogReports = Vec<(PartitionKey, LogReport)>;
 
-/// Runs unclean recovery for leaderless partitions whenever this node is the controller. The task runs until the node stops.
+/// Runs unclean recovery for leaderless partitions whenever this node is the controller. The task
+/// runs until the node stops.
 pub async fn run(broker: Arc<Broker>) {
     let mut versions = broker.metadata.versions();
     let mut recovery = Recovery::new(&broker, Inquiry::default());
@@ -57,8 +64,9 @@ pub async fn run(broker: Arc<Broker>) {
     }
 }
 
-/// Retries an operator's unclean elections that failed because the replicas had not described their logs yet (`NotAnswered`). Asks the
-/// replicas for those descriptions, submits the elections again, and updates the results in `outcome`.
+/// Retries an operator's unclean elections that failed because the replicas had not described their
+/// logs yet (`NotAnswered`). Asks the replicas for those descriptions, submits the elections again,
+/// and updates the results in `outcome`.
 pub(crate) async fn retry_unanswered_elections(
     broker: &Arc<Broker>,
     outcome: &mut [TopicElections],
@@ -97,7 +105,8 @@ pub(crate) async fn retry_unanswered_elections(
     Ok(())
 }
 
-/// The state of the unclean elections in progress: the replicas' answers so far, and the `DescribeLogs` requests in flight.
+/// The state of the unclean elections in progress: the replicas' answers so far, and the
+/// `DescribeLogs` requests in flight.
 struct Recovery {
     broker: Arc<Broker>,
     settings: Settings,
@@ -128,7 +137,8 @@ impl Recovery {
         self.answers = JoinSet::new();
     }
 
-    /// Reads from the latest metadata which partitions are waiting for an unclean election. Returns whether there are any.
+    /// Reads from the latest metadata which partitions are waiting for an unclean election. Returns
+    /// whether there are any.
     fn refresh_partitions_awaiting_election(&mut self) -> bool {
         let image = self.broker.metadata.image();
         self.inquiry.follow(&self.settings, &image);
@@ -137,8 +147,10 @@ impl Recovery {
 
     /// Runs one round of the recovery of leaderless partitions:
     ///
-    /// 1. Submits the elections that are due, unless the last search for them was too recent. Returns here if they change the metadata.
-    /// 2. Asks the brokers to describe their logs, and waits for an answer, a metadata change or a timeout.
+    /// 1. Submits the elections that are due, unless the last search for them was too recent.
+    ///    Returns here if they change the metadata.
+    /// 2. Asks the brokers to describe their logs, and waits for an answer, a metadata change or a
+    ///    timeout.
     async fn run_round(&mut self) -> Result<(), ControllerError> {
         let mut versions = self.broker.metadata.versions();
         let now = clock::mono();
@@ -182,7 +194,8 @@ impl Recovery {
 }
 
 /// Asks broker `to`, which may be the local broker, to describe the logs of `keys`.
-/// If any report is missing or outdated, sleeps before returning, so that the caller does not retry at once.
+/// If any report is missing or outdated, sleeps before returning, so that the caller does not retry
+/// at once.
 async fn ask_for_log_reports(broker: &Broker, to: BrokerId, keys: &[PartitionKey]) -> LogReports {
     let topics = keys
         .chunk_by(|one, next| one.0 == next.0)

@@ -1,12 +1,14 @@
-//! A watchdog for the data cores and the disks. A broker asks to be fenced unless every data core and at least one data
-//! directory respond (decision 0014). Otherwise the broker would keep sending heartbeats, and keep leading partitions that it cannot serve.
+//! A watchdog for the data cores and the disks. A broker asks to be fenced unless every data core
+//! and at least one data directory respond (decision 0014). Otherwise the broker would keep sending
+//! heartbeats, and keep leading partitions that it cannot serve.
 //!
-//! - If one directory hangs while other directories respond, only the hung directory's replicas go offline. The broker reports these
-//!   replicas to the controller as lost. Once the I/O calls return, the broker reports the replicas' real directory again.
-//! - The watchdog pings each core periodically, and a core counts as stalled if a ping stays unanswered for too long. The core needs
-//!   no timer for this.
-//! - After a pause of the whole process, everything would appear stalled. The watchdog then pings the cores again, and keeps its last
-//!   result until the next check.
+//! - If one directory hangs while other directories respond, only the hung directory's replicas go
+//!   offline. The broker reports these replicas to the controller as lost. Once the I/O calls
+//!   return, the broker reports the replicas' real directory again.
+//! - The watchdog pings each core periodically, and a core counts as stalled if a ping stays
+//!   unanswered for too long. The core needs no timer for this.
+//! - After a pause of the whole process, everything would appear stalled. The watchdog then pings
+//!   the cores again, and keeps its last result until the next check.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +23,8 @@ use tokio::sync::Notify;
 
 use super::Broker;
 
-/// How many health checks run per stall timeout. That timeout is how long a thread or a data directory may fail to respond.
+/// How many health checks run per stall timeout. That timeout is how long a thread or a data
+/// directory may fail to respond.
 const CHECKS_PER_STALL_TIMEOUT: u32 = 4;
 /// The value of `Pulse::ping_sent_at` when no ping is pending.
 const NO_PENDING_PING: u64 = u64::MAX;
@@ -34,7 +37,8 @@ pub struct Pulse {
     ping: Notify,
 }
 
-/// The state through which the watchdog pings the data cores to check that they still respond. Holds one `Pulse` per thread.
+/// The state through which the watchdog pings the data cores to check that they still respond.
+/// Holds one `Pulse` per thread.
 #[derive(Debug, Default)]
 pub struct Pulses(Mutex<Vec<Arc<Pulse>>>);
 
@@ -48,7 +52,8 @@ pub(super) struct Watchdog {
 }
 
 impl Pulse {
-    /// Answers the watchdog's pings forever. This future must run on the thread that is being watched.
+    /// Answers the watchdog's pings forever. This future must run on the thread that is being
+    /// watched.
     pub async fn beat(self: Arc<Self>) {
         loop {
             self.ping_sent_at.store(NO_PENDING_PING, Ordering::Release);
@@ -75,7 +80,8 @@ impl Pulse {
 }
 
 impl Pulses {
-    /// Registers a data core with the watchdog. The thread must run `Pulse::beat` on the returned value.
+    /// Registers a data core with the watchdog. The thread must run `Pulse::beat` on the returned
+    /// value.
     pub fn add(&self) -> Arc<Pulse> {
         let pulse = Arc::new(Pulse {
             ping_sent_at: AtomicU64::new(NO_PENDING_PING),
@@ -106,10 +112,11 @@ impl Watchdog {
         (self.stall_timeout / CHECKS_PER_STALL_TIMEOUT).max(Duration::from_millis(1))
     }
 
-    /// Returns whether all data cores and at least one data directory respond. A directory that has hung for too long goes offline.
+    /// Returns whether all data cores and at least one data directory respond. A directory that has
+    /// hung for too long goes offline.
     ///
-    /// If half of `self.stall_timeout` has passed since the previous call, the whole process may have been paused. The checks are then skipped,
-    /// and the previous result is returned.
+    /// If half of `self.stall_timeout` has passed since the previous call, the whole process may
+    /// have been paused. The checks are then skipped, and the previous result is returned.
     pub(super) fn check_health(&mut self, now: MonoMillis, broker: &Broker) -> bool {
         let pause = now.since(std::mem::replace(&mut self.checked_at, now));
         if pause >= self.stall_timeout / 2 {
@@ -143,15 +150,17 @@ impl Watchdog {
         is_healthy
     }
 
-    /// Pings the data cores, and returns the age of the oldest pending ping if it has reached `self.stall_timeout`.
+    /// Pings the data cores, and returns the age of the oldest pending ping if it has reached
+    /// `self.stall_timeout`.
     fn longest_stall(&self, now: MonoMillis, broker: &Broker) -> Option<Duration> {
         let pulses = broker.pulses.lock_list();
         let ages = pulses.iter().map(|pulse| pulse.poll_ping(now));
         ages.max().filter(|age| *age >= self.stall_timeout)
     }
 
-    /// Checks the data directories for hung disk calls, and returns whether at least one directory still responds.
-    /// A directory goes offline temporarily once a call has hung for `self.stall_timeout`, and permanently once it has hung for `self.failure_timeout`.
+    /// Checks the data directories for hung disk calls, and returns whether at least one directory
+    /// still responds. A directory goes offline temporarily once a call has hung for
+    /// `self.stall_timeout`, and permanently once it has hung for `self.failure_timeout`.
     fn update_directory_health(&self, broker: &Broker) -> bool {
         let mut hanging = BTreeMap::new();
         let mut is_any_answering = false;

@@ -1,7 +1,8 @@
-//! Collects the results of a request to several partitions. The request has one *part* per partition, and the parts complete independently.
+//! Collects the results of a request to several partitions. The request has one *part* per
+//! partition, and the parts complete independently.
 //!
-//! Each part is counted before it is submitted, so the request never appears complete too early. A result that arrives after the
-//! request has timed out is ignored.
+//! Each part is counted before it is submitted, so the request never appears complete too early. A
+//! result that arrives after the request has timed out is ignored.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -19,7 +20,8 @@ use super::purgatory::WakeCell;
 /// A request's result for one partition.
 pub(crate) type Outcome = Result<Done, RequestError>;
 
-/// A request's results for each of its partitions (its *parts*), and the waker of the task that waits for these results.
+/// A request's results for each of its partitions (its *parts*), and the waker of the task that
+/// waits for these results.
 #[derive(Debug)]
 pub(crate) struct PendingResults {
     state: Mutex<State>,
@@ -34,13 +36,14 @@ struct State {
 }
 
 impl PendingResults {
-    /// Creates `part_count` empty result slots, one per partition. The request waits only for the slots that are then passed to
-    /// `register_pending_result`.
+    /// Creates `part_count` empty result slots, one per partition. The request waits only for the
+    /// slots that are then passed to `register_pending_result`.
     pub(crate) fn new(part_count: usize) -> Arc<Self> {
         Self::with_memory_account(part_count, None)
     }
 
-    /// Like `new`, but the memory for any new producer ids in the request counts against the limits of the client `holder`.
+    /// Like `new`, but the memory for any new producer ids in the request counts against the limits
+    /// of the client `holder`.
     pub(crate) fn with_memory_account(part_count: usize, holder: Option<Holder>) -> Arc<Self> {
         let outcomes = (0..part_count).map(|_| None).collect();
         let state = Mutex::new(State {
@@ -54,7 +57,8 @@ impl PendingResults {
         })
     }
 
-    /// Counts one more pending result. Returns the handle through which a replica stores that result in slot number `part`.
+    /// Counts one more pending result. Returns the handle through which a replica stores that
+    /// result in slot number `part`.
     pub(crate) fn register_pending_result(self: &Arc<Self>, part: usize) -> AskedBy {
         self.state.lock().undecided += 1;
         AskedBy {
@@ -72,7 +76,8 @@ impl PendingResults {
         std::mem::take(&mut self.state.lock().outcomes)
     }
 
-    /// Waits until no result is pending, or until `deadline`. `replica` maps the index of a result slot to the replica that fills it.
+    /// Waits until no result is pending, or until `deadline`. `replica` maps the index of a result
+    /// slot to the replica that fills it.
     pub(crate) async fn await_results_until<'r>(
         &self,
         cx: &Context,
@@ -91,8 +96,9 @@ impl PendingResults {
                 .filter(|(_, outcome)| outcome.is_none());
             open.map(|(part, _)| part).collect()
         };
-        // The deadline has passed. Tick each replica that has not answered, so that it checks its timeouts. It was given the same deadline,
-        // so it now times out the request, unless it is blocked on a disk.
+        // The deadline has passed. Tick each replica that has not answered, so that it checks its
+        // timeouts. It was given the same deadline, so it now times out the request, unless it is
+        // blocked on a disk.
         open.into_iter()
             .filter_map(replica)
             .for_each(|replica| replica.tick());

@@ -15,8 +15,8 @@ use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeCon
 
 use crate::{embedded, say};
 
-/// Tells a user who is no administrator that an empty list or a low count may be due to ACLs. Brokers leave out forbidden entries without an error.
-/// The console's pages say this themselves.
+/// Tells a user who is no administrator that an empty list or a low count may be due to ACLs.
+/// Brokers leave out forbidden entries without an error. The console's pages say this themselves.
 pub(super) async fn note_hidden(client: &mut Client, things: &str) {
     if let Some(caveat) = hidden(client, things).await {
         say(&format!("note: {caveat}"));
@@ -88,7 +88,8 @@ pub(super) fn read(
     Ok(status.map(|status| (status, denials)))
 }
 
-/// The principal and the address under which the node knows this client. Older releases and Apache Kafka do not say.
+/// The principal and the address under which the node knows this client. Older releases and Apache
+/// Kafka do not say.
 pub(super) fn caller(
     answer: &Answer<DescribeConfigsRequest<'_>>,
 ) -> Result<Option<(String, IpAddr)>> {

@@ -23,11 +23,13 @@ use crate::{Reporting, say, value};
 pub(super) enum Command {
     /// Make a backup, and wait for it (exit code 1 if it fails or is partial)
     Now(Options),
-    /// Show the age of the newest backup (exit code 1 if it is missing, overdue or incomplete, or the store has a problem)
+    /// Show the age of the newest backup (exit code 1 if it is missing, overdue or incomplete, or
+    /// the store has a problem)
     Status(Reporting),
     /// List the backups in the store, or what each of them has of one topic
     List(stored::List),
-    /// Read all backups and tiered records, and compare them with their checksums (exit code 1 if anything is lost)
+    /// Read all backups and tiered records, and compare them with their checksums (exit code 1 if
+    /// anything is lost)
     Verify(stored::Verify),
     /// Keep a backup beyond backup.retention.ms
     Pin(stored::Pin),

@@ -63,7 +63,8 @@ pub(super) struct Writing {
     /// Records per second [default: unlimited]
     #[arg(short, long, alias = "throughput", value_name = "N", value_parser = positive)]
     rate: Option<NonZeroU64>,
-    /// The size of each record's value; several sizes are used in turn; `e2e` needs at least 16 bytes
+    /// The size of each record's value; several sizes are used in turn; `e2e` needs at least 16
+    /// bytes
     #[arg(
         short,
         long,

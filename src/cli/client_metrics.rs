@@ -1,4 +1,5 @@
-//! `ottla client-metrics`: subscriptions to the metrics that clients push (KIP-714). A subscription exists while one of its keys is set.
+//! `ottla client-metrics`: subscriptions to the metrics that clients push (KIP-714). A subscription
+//! exists while one of its keys is set.
 
 use std::io::{self, Write};
 use std::time::Duration;

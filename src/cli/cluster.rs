@@ -1,4 +1,5 @@
-//! `ottla cluster`: the cluster's setup, its status, its health, its feature level, its read-only state, and its restore from a backup.
+//! `ottla cluster`: the cluster's setup, its status, its health, its feature level, its read-only
+//! state, and its restore from a backup.
 
 mod damage;
 mod disks;

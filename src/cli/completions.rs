@@ -1,7 +1,8 @@
 //! `ottla completions SHELL`: a completion script on the standard output.
 //!
-//! Clap generates the part for commands and flags. The scripts for bash, zsh and fish first ask [`names`] whether a name belongs at
-//! the cursor. They treat its answer as data, because whoever joins a group chooses the group's name.
+//! Clap generates the part for commands and flags. The scripts for bash, zsh and fish first ask
+//! [`names`] whether a name belongs at the cursor. They treat its answer as data, because whoever
+//! joins a group chooses the group's name.
 
 pub(super) mod names;
 

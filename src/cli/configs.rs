@@ -56,7 +56,8 @@ pub(super) struct Readable {
     pub forbidden: Vec<String>,
 }
 
-/// Returns the values of [`readable`], and warns if some could not be read, because the caller then assumes the defaults.
+/// Returns the values of [`readable`], and warns if some could not be read, because the caller then
+/// assumes the defaults.
 pub(super) async fn described(
     client: &mut Client,
     kind: Kind,
@@ -120,8 +121,9 @@ pub(super) async fn readable(
     })
 }
 
-/// Refuses to remove a setting that neither this release nor the broker knows. `described` are the keys that the broker has listed.
-/// Brokers accept the removal of any key, as Kafka's do, so a typing mistake would look like a success.
+/// Refuses to remove a setting that neither this release nor the broker knows. `described` are the
+/// keys that the broker has listed. Brokers accept the removal of any key, as Kafka's do, so a
+/// typing mistake would look like a success.
 pub(super) fn check_removal<'a>(
     kind: Kind,
     key: &str,

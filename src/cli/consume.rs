@@ -44,20 +44,21 @@ pub(super) struct Options {
     /// The topics to read
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// Treat each TOPIC as a regular expression that must match the whole name; this includes topics
-    /// that are created later, but no internal ones
+    /// Treat each TOPIC as a regular expression that must match the whole name; this includes
+    /// topics that are created later, but no internal ones
     #[arg(short, long)]
     regex: bool,
-    /// Consume as a member of this group: resume from its committed offsets, share partitions with other members, and commit the offsets of
-    /// printed records; on Apache Kafka, this needs version 4.0 or later
+    /// Consume as a member of this group: resume from its committed offsets, share partitions with
+    /// other members, and commit the offsets of printed records; on Apache Kafka, this needs
+    /// version 4.0 or later
     #[arg(short, long, value_name = "GROUP", conflicts_with = "partition")]
     group: Option<String>,
     /// Consume as a member of this share group: each record goes to one member, and is accepted
     /// once it is printed
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "partition", "offset", "until", "isolation"])]
     queue: Option<String>,
-    /// With --queue, print up to 500 waiting records from each broker, release them and stop; this counts as a delivery, so repeating it
-    /// can exhaust their delivery limit
+    /// With --queue, print up to 500 waiting records from each broker, release them and stop; this
+    /// counts as a delivery, so repeating it can exhaust their delivery limit
     #[arg(long, conflicts_with = "reject")]
     release: bool,
     /// With --queue, reject the printed records instead of accepting them
@@ -74,7 +75,8 @@ pub(super) struct Options {
     /// start with --until]
     #[arg(short, long, value_name = "WHERE", allow_hyphen_values = true)]
     offset: Option<StartAt>,
-    /// Stop before this position, written as for --offset, or at the current end if that comes first
+    /// Stop before this position, written as for --offset, or at the current end if that comes
+    /// first
     #[arg(
         long,
         value_name = "WHERE",
@@ -82,8 +84,8 @@ pub(super) struct Options {
         conflicts_with = "group"
     )]
     until: Option<StartAt>,
-    /// Start with the oldest record; the same as --offset start; with --queue, it affects only partitions that the group has never read,
-    /// and the group must have no other members
+    /// Start with the oldest record; the same as --offset start; with --queue, it affects only
+    /// partitions that the group has never read, and the group must have no other members
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
     /// Stop after this many records
@@ -93,8 +95,8 @@ pub(super) struct Options {
     /// newline]
     #[arg(short, long, value_name = "FORMAT", conflicts_with_all = ["output", "json"])]
     format: Option<RecordFormat>,
-    /// Stop at the end offsets that the partitions had when the command started; with --queue, stop when no record is waiting; with
-    /// --group, stop after --timeout if no partition is assigned
+    /// Stop at the end offsets that the partitions had when the command started; with --queue, stop
+    /// when no record is waiting; with --group, stop after --timeout if no partition is assigned
     #[arg(short, long)]
     exit: bool,
     /// The isolation level; `read_committed` hides the records of open and aborted transactions

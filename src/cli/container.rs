@@ -16,7 +16,8 @@ pub(crate) fn own_broker() -> Option<String> {
     OwnNode::ask().ok()?.bootstrap
 }
 
-/// `ottla node ready`. It fails with the exit code 1 instead of 10, as Docker requires of a health check.
+/// `ottla node ready`. It fails with the exit code 1 instead of 10, as Docker requires of a health
+/// check.
 pub(crate) fn check_ready() -> Result<()> {
     if !is_inside() {
         bail!(

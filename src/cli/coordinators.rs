@@ -13,7 +13,8 @@ use tokio::time::Instant;
 use crate::output::joined;
 use crate::say;
 
-/// How long a listing waits for a coordinator that is loading, or for the successor of one that has just died.
+/// How long a listing waits for a coordinator that is loading, or for the successor of one that has
+/// just died.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The entries from the available brokers.
@@ -83,8 +84,8 @@ pub(crate) async fn list<T>(
     Ok(listing)
 }
 
-/// Warns of partitions of the coordinators' topic that have no leader, and returns their replicas. No broker lists the entries of
-/// such a partition, and none reports an error for them.
+/// Warns of partitions of the coordinators' topic that have no leader, and returns their replicas.
+/// No broker lists the entries of such a partition, and none reports an error for them.
 async fn absent(client: &mut Client, topic: &str) -> Result<BTreeSet<i32>, ClientError> {
     let requested = Topics::Named {
         names: &[topic.to_owned()],

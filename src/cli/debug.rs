@@ -46,8 +46,8 @@ pub(super) struct Options {
     /// The archive to create, or - for standard output [default: ottla-bundle-TIME.tar.gz, in the
     /// temporary directory if the current one is not writable]
     file: Option<PathBuf>,
-    /// The HTTP listeners of the nodes; prefix an address with https:// to use TLS; without a prefix, the TLS flags decide, and a loopback
-    /// address falls back to plain HTTP
+    /// The HTTP listeners of the nodes; prefix an address with https:// to use TLS; without a
+    /// prefix, the TLS flags decide, and a loopback address falls back to plain HTTP
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', default_value = DEFAULT_HTTP)]
     http: Vec<Url>,
     /// Add a file unchanged, such as the log of a process that has exited; only its last 64 MiB are

@@ -48,13 +48,16 @@ pub(super) struct Options {
     /// A setting for every node, by its Kafka name (repeatable)
     #[arg(short, long, value_name = "KEY=VALUE")]
     config: Vec<KeyValue>,
-    /// Run for automated tests: print one line of JSON when ready, use no default port, and let consumer groups form at once
+    /// Run for automated tests: print one line of JSON when ready, use no default port, and let
+    /// consumer groups form at once
     #[arg(long)]
     json: bool,
-    /// Also stop when standard input is closed, so that the cluster never outlives the program that started it
+    /// Also stop when standard input is closed, so that the cluster never outlives the program that
+    /// started it
     #[arg(long)]
     until_eof: bool,
-    /// Let everyone read and write on all interfaces, for a container's published ports: 9092 and up, and 9644 for HTTP
+    /// Let everyone read and write on all interfaces, for a container's published ports: 9092 and
+    /// up, and 9644 for HTTP
     #[arg(long)]
     publish: bool,
 }

@@ -1,4 +1,5 @@
-//! A command that runs inside a node, for the console. Its streams are buffers, and its requests take a relay instead of sockets.
+//! A command that runs inside a node, for the console. Its streams are buffers, and its requests
+//! take a relay instead of sockets.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -35,7 +36,8 @@ tokio::task_local! {
     static OUTSIDE_REGISTRY: Option<String>;
 }
 
-/// Runs a client command inside a node. `arguments` lack the program's name, and `input` is the command's standard input.
+/// Runs a client command inside a node. `arguments` lack the program's name, and `input` is the
+/// command's standard input.
 pub async fn run_embedded(
     arguments: Vec<String>,
     input: Vec<u8>,
@@ -82,7 +84,8 @@ fn parse(arguments: Vec<String>, surroundings: &Surroundings) -> Result<Cli, cla
     Cli::from_arg_matches_mut(&mut matches)
 }
 
-/// Makes an embedded command use the schema registry at `url`, if there is one, instead of the cluster's own.
+/// Makes an embedded command use the schema registry at `url`, if there is one, instead of the
+/// cluster's own.
 pub fn with_outside_registry(
     url: Option<String>,
     command: impl Future<Output = Outcome>,
@@ -94,7 +97,8 @@ pub(super) fn outside_registry() -> Option<String> {
     OUTSIDE_REGISTRY.try_with(Clone::clone).ok()?
 }
 
-/// Whether the console's user must not see a subject. An outside registry cannot decide that, because it gets the operator's login.
+/// Whether the console's user must not see a subject. An outside registry cannot decide that,
+/// because it gets the operator's login.
 pub(super) fn hides_subject(subject: &str) -> bool {
     outside_registry().is_some() && relay().is_some_and(|it| !it.may_describe_subject(subject))
 }

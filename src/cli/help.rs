@@ -1,7 +1,8 @@
 //! Adds examples to the help pages, and keeps the pages compact.
 //!
-//! `help/examples.txt` has one paragraph for each example: a comment, and a shell command of at most 98 columns. An example appears
-//! on the page of the command that it runs. The page of a noun shows the first example of each of its first verbs.
+//! `help/examples.txt` has one paragraph for each example: a comment, and a shell command of at
+//! most 98 columns. An example appears on the page of the command that it runs. The page of a noun
+//! shows the first example of each of its first verbs.
 
 use clap::{Arg, Command};
 
@@ -31,7 +32,8 @@ fn complete_page(command: Command, name: &str) -> Command {
     })
 }
 
-/// Moves the descriptions of a flag's values into its help. Otherwise clap gives every flag of the page three lines or more.
+/// Moves the descriptions of a flag's values into its help. Otherwise clap gives every flag of the
+/// page three lines or more.
 fn with_values_inline(flag: Arg) -> Arg {
     let mut values = flag.get_possible_values();
     values.retain(|value| !value.is_hide_set());

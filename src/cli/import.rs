@@ -15,18 +15,20 @@ use crate::{Server, say};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Create this node's data directories from those of a stopped Apache Kafka node (KRaft, 3.9 to 4.x)
+    /// Create this node's data directories from those of a stopped Apache Kafka node (KRaft, 3.9 to
+    /// 4.x)
     Kafka(Box<Options>),
 }
 
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
 pub(crate) struct Options {
-    /// All of the Kafka node's log.dirs, and its metadata.log.dir if it has one; they are not changed
+    /// All of the Kafka node's log.dirs, and its metadata.log.dir if it has one; they are not
+    /// changed
     #[arg(value_name = "DIR", required = true, value_delimiter = ',')]
     directories: Vec<PathBuf>,
-    /// The metadata directory of a Kafka controller, or a copy of it (repeatable); in a cluster, give
-    /// those of all controllers on every node
+    /// The metadata directory of a Kafka controller, or a copy of it (repeatable); in a cluster,
+    /// give those of all controllers on every node
     #[arg(long, value_name = "DIR")]
     metadata: Vec<PathBuf>,
     /// Check every record, show what would be imported and what would not, and write nothing

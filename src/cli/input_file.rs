@@ -13,7 +13,8 @@ use serde_json::Value;
 /// The limit for a whole file, and for one line of `ottla produce`.
 pub(crate) const MIB_MAX: u64 = 256;
 
-/// Reads a file, or the standard input for `-`. A command of the console always gets the input from its page.
+/// Reads a file, or the standard input for `-`. A command of the console always gets the input from
+/// its page.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>> {
     if let Some(given) = crate::embedded::input() {
         return Ok(given);

@@ -1,7 +1,7 @@
 //! Partitions without a leader, and the brokers that their elections wait for.
 //!
-//! The advice never suggests deleting a topic. The metadata cannot show that no copy of a partition is left: a broker that is
-//! down, or a disk that is not mounted, may hold one.
+//! The advice never suggests deleting a topic. The metadata cannot show that no copy of a partition
+//! is left: a broker that is down, or a disk that is not mounted, may hold one.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -165,7 +165,8 @@ enum Command {
     Quota(quota::Command),
     /// Write topics, settings, queues, users, ACLs, quotas and schemas as TOML files
     Export(declared::export::Options),
-    /// Show how the cluster differs from files such as `ottla export` writes (exit code 10 if it does)
+    /// Show how the cluster differs from files such as `ottla export` writes (exit code 10 if it
+    /// does)
     Diff(declared::apply::Input),
     /// Change the cluster to match files such as `ottla export` writes
     Apply(declared::apply::Options),
@@ -178,7 +179,8 @@ enum Command {
     /// Move partitions to other brokers, or change their replication factor
     #[command(subcommand)]
     Reassign(reassign::Command),
-    /// Copy another Kafka or ottla cluster with the same offsets, to migrate or for disaster recovery
+    /// Copy another Kafka or ottla cluster with the same offsets, to migrate or for disaster
+    /// recovery
     #[command(subcommand)]
     Mirror(mirror::Command),
     /// Show the state of tiered storage, and delete unneeded objects from the object store
@@ -187,7 +189,8 @@ enum Command {
     /// Back the cluster up to its object store; `ottla cluster restore` restores a backup
     #[command(subcommand)]
     Backup(backup::Command),
-    /// Set up a secured cluster, show its status, check its health, upgrade it, make it read-only, or restore it from a backup
+    /// Set up a secured cluster, show its status, check its health, upgrade it, make it read-only,
+    /// or restore it from a backup
     #[command(subcommand)]
     Cluster(cluster::Command),
     /// Look for mistakes in the setup of a cluster (exit code 10 if there are any)
@@ -380,7 +383,8 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
     exit_code(outcome, target.notice.as_deref())
 }
 
-/// Prints the error, if there is one. The `notice` follows it, because a forgotten profile explains many errors.
+/// Prints the error, if there is one. The `notice` follows it, because a forgotten profile explains
+/// many errors.
 fn exit_code(outcome: anyhow::Result<()>, notice: Option<&str>) -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -45,8 +45,8 @@ pub(super) enum Command {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Dump {
-    /// Files of a data directory: *.log, *.index, *.timeindex, *.txnindex, *.snapshot, partition-journal,
-    /// *-checkpoint, meta.properties, partition.metadata
+    /// Files of a data directory: *.log, *.index, *.timeindex, *.txnindex, *.snapshot,
+    /// partition-journal, *-checkpoint, meta.properties, partition.metadata
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Also print the contents of batches (decompressed), quorum entries and snapshots

@@ -126,7 +126,8 @@ impl Report for Changed<'_> {
     }
 }
 
-/// The broker has finished with an order, and has not reported success. After any other error, the order may still be under way.
+/// The broker has finished with an order, and has not reported success. After any other error, the
+/// order may still be under way.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct Declined(String);

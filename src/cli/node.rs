@@ -44,8 +44,8 @@ pub(super) struct Start {
     /// --listen
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<HostPort>,
-    /// The address for the console, metrics, health checks, the schema registry and writes over HTTP
-    /// (http.listener), or off; prefix it with https:// to use TLS
+    /// The address for the console, metrics, health checks, the schema registry and writes over
+    /// HTTP (http.listener), or off; prefix it with https:// to use TLS
     /// [default: 127.0.0.1:9644, or a free port if that one is taken]
     #[arg(long, value_name = "HOST:PORT")]
     http: Option<String>,
@@ -81,7 +81,8 @@ pub(super) struct Start {
     /// (admin.password.file)
     #[arg(long, value_name = "FILE")]
     admin_password_file: Option<String>,
-    /// A JAAS file with the users of PLAIN (sasl.jaas.file) [default: the file that `KAFKA_OPTS` names]
+    /// A JAAS file with the users of PLAIN (sasl.jaas.file)
+    /// [default: the file that `KAFKA_OPTS` names]
     #[arg(long, value_name = "FILE")]
     jaas_file: Option<String>,
     /// A setting, by its Kafka name (repeatable); overrides the environment and the configuration

@@ -171,7 +171,8 @@ pub(crate) fn joined<T: fmt::Display>(items: &[T]) -> String {
         .join(",")
 }
 
-/// A sum that lacks `missing` of its parts. It prints as a lower bound, or as `-` if nothing was counted.
+/// A sum that lacks `missing` of its parts. It prints as a lower bound, or as `-` if nothing was
+/// counted.
 pub(crate) fn partial(sum: u64, missing: usize, format: fn(u64) -> String) -> String {
     match (missing, sum) {
         (0, _) => format(sum),

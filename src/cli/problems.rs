@@ -63,7 +63,8 @@ impl Reported {
         all
     }
 
-    /// Joins the reports with the problems that this command has `seen` itself, so that each problem is listed once.
+    /// Joins the reports with the problems that this command has `seen` itself, so that each
+    /// problem is listed once.
     pub(crate) fn merged_with(&self, mut seen: Vec<Problem>) -> Listing {
         let mut listing = self.listing.clone();
         listing
@@ -123,7 +124,8 @@ fn on_node(node: Option<i32>) -> String {
     node.map(|id| format!(" on node {id}")).unwrap_or_default()
 }
 
-/// The errors, the warnings and the skipped checks for a terminal. `ottla doctor` shows the notices too.
+/// The errors, the warnings and the skipped checks for a terminal. `ottla doctor` shows the notices
+/// too.
 pub(crate) fn lines(listing: &Listing) -> Vec<String> {
     let mut lines = Vec::new();
     for one in listing

@@ -60,7 +60,8 @@ pub(super) struct Options {
     /// a line]
     #[arg(short = 'D', long, value_name = "BYTE", value_parser = escaped_bytes)]
     delimiter: Option<Bytes>,
-    /// Split each line into key and value at the first SEP; a line without it has no key; SEP may contain escapes such as \t and \x00
+    /// Split each line into key and value at the first SEP; a line without it has no key; SEP may
+    /// contain escapes such as \t and \x00
     #[arg(short = 'K', long, value_name = "SEP", value_parser = escaped_bytes)]
     key_separator: Option<Bytes>,
     /// The key for records that have none

@@ -43,7 +43,8 @@ pub(super) enum Command {
     Describe(describe::Options),
     /// Send the dead letters of a queue back, so that their jobs are delivered again
     Redrive(redrive::Options),
-    /// Delete a queue with its progress and its settings, and with --with-topics also its jobs and dead letters
+    /// Delete a queue with its progress and its settings, and with --with-topics also its jobs and
+    /// dead letters
     Delete(delete::Options),
 }
 
@@ -77,7 +78,8 @@ pub(crate) async fn partitions_of(client: &mut Client, topic: &str) -> Result<Ve
     Ok(indexes.map(|index| (topic.to_owned(), *index)).collect())
 }
 
-/// Warns if the topic does not seem to accept dead letters. The brokers may have other rules, or create it themselves.
+/// Warns if the topic does not seem to accept dead letters. The brokers may have other rules, or
+/// create it themselves.
 pub(crate) async fn review_dead_letter_topic(client: &mut Client, topic: &str) {
     let names = [topic.to_owned()];
     let found = configs::described(client, Kind::Topic, &names, &[TAKES_DEAD_LETTERS]).await;

@@ -206,7 +206,8 @@ impl Quorum {
         self.members.iter().any(Member::is_only_controller)
     }
 
-    /// The voters that are not brokers and are down or far behind. Nothing else shows that, because only brokers are fenced.
+    /// The voters that are not brokers and are down or far behind. Nothing else shows that, because
+    /// only brokers are fenced.
     pub(super) fn absent_controllers(&self) -> Vec<i32> {
         let leader = self.members.iter().find(|one| one.role == LEADER);
         let limit = leader

@@ -65,8 +65,8 @@ pub(super) async fn progress(client: &mut Client) -> Result<String> {
     })
 }
 
-/// Fills in the replicas that moves are adding, if a partition with a leader seems to be under-replicated. If the controller does
-/// not answer or the user may not ask, all replicas count.
+/// Fills in the replicas that moves are adding, if a partition with a leader seems to be
+/// under-replicated. If the controller does not answer or the user may not ask, all replicas count.
 pub(super) async fn note_additions(client: &Client, metadata: &mut Metadata) {
     /// Topics must remain quick to describe while the cluster has no controller.
     const TIMEOUT: Duration = Duration::from_secs(1);

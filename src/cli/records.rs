@@ -1,4 +1,5 @@
-//! The parts of `ottla produce` that the HTTP listener shares: the partition of a key, JSON that keeps its text, and encoding by schema.
+//! The parts of `ottla produce` that the HTTP listener shares: the partition of a key, JSON that
+//! keeps its text, and encoding by schema.
 
 use anyhow::{Context as _, Error};
 use ottla_client::{Client, ClientError};
@@ -56,7 +57,8 @@ pub struct FetchedSchema {
 pub struct RestEncoder(Encoder);
 
 impl FetchedSchema {
-    /// Gets a schema from the cluster's registry. A text is looked up in `subject`, and is registered there if that is allowed and needed.
+    /// Gets a schema from the cluster's registry. A text is looked up in `subject`, and is
+    /// registered there if that is allowed and needed.
     ///
     /// # Errors
     /// [`SchemaFailure`].

@@ -1,4 +1,5 @@
-//! A client of a schema registry's REST API: the cluster's own through the Kafka port, or an outside one through HTTP.
+//! A client of a schema registry's REST API: the cluster's own through the Kafka port, or an
+//! outside one through HTTP.
 
 mod location;
 mod outside;
@@ -17,7 +18,8 @@ use self::outside::Outside;
 pub(crate) use self::stored::{Imports, Reference, Stored, Version};
 use crate::embedded;
 
-/// A read that fails sooner than this is repeated once, because it may have used a connection that was closed while it was idle.
+/// A read that fails sooner than this is repeated once, because it may have used a connection that
+/// was closed while it was idle.
 const RETRY_WITHIN: Duration = Duration::from_secs(1);
 pub(crate) const UNEXPECTED: &str = "the answer is not that of a schema registry; check its URL";
 

@@ -16,9 +16,11 @@ use crate::output::{Report, print};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
-    /// Show what is stored, what waits for its upload, and what fails (exit code 1 if there is a problem)
+    /// Show what is stored, what waits for its upload, and what fails (exit code 1 if there is a
+    /// problem)
     Status(Reporting),
-    /// Delete the objects that neither a topic nor a backup needs, without waiting for the next scheduled sweep
+    /// Delete the objects that neither a topic nor a backup needs, without waiting for the next
+    /// scheduled sweep
     Sweep(sweep::Options),
     /// Tell a cluster that has lost its metadata which prefix in the store is its own
     Attach {

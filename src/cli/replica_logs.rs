@@ -134,7 +134,8 @@ pub(crate) async fn scope(
     Ok(metadata)
 }
 
-/// Asks every live broker for its replicas that are damaged or in doubt, and keeps those of the partitions in `metadata`.
+/// Asks every live broker for its replicas that are damaged or in doubt, and keeps those of the
+/// partitions in `metadata`.
 pub(crate) async fn query_damaged(client: &Client, metadata: &Metadata) -> Answers {
     let request = DescribeLogsRequest {
         topics: None,
@@ -210,7 +211,8 @@ pub(crate) async fn of_partitions(
     }
 }
 
-/// Asks the leaders about every partition of these tiered topics. Any broker knows the remote part of a leaderless one.
+/// Asks the leaders about every partition of these tiered topics. Any broker knows the remote part
+/// of a leaderless one.
 pub(crate) async fn tiers(
     client: &Client,
     metadata: &Metadata,

@@ -23,7 +23,8 @@ use crate::line::{Line, has_argument};
 use crate::output::joined;
 use crate::profile::{FLAGS, Profile, Store};
 
-/// Verbs that overwrite or remove something without asking. Commands that have `--yes` or `--execute` need no entry.
+/// Verbs that overwrite or remove something without asking. Commands that have `--yes` or
+/// `--execute` need no entry.
 const CHANGES: &[&str] = &[
     "add", "alter", "apply", "auto", "cancel", "config", "drain", "import", "passwd", "pause",
     "redrive", "register", "remove", "set", "throttle", "transfer", "unset", "upgrade",
@@ -214,7 +215,8 @@ fn profile_in_use(given: &Given<'_>) -> Result<(Option<Profile>, Option<String>)
     Ok((None, notice))
 }
 
-/// The brokers to contact, or none for the default, and a warning if the properties file names others.
+/// The brokers to contact, or none for the default, and a warning if the properties file names
+/// others.
 fn choose_brokers(
     given: &Given<'_>,
     profile: Option<&Profile>,

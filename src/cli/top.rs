@@ -266,7 +266,8 @@ async fn absent_topics(
     Ok(errors.map(|error| error.to_string()).collect())
 }
 
-/// Says for each of these topics which mirror fills it, if any. A topic is left out unless a leader answers for it quickly.
+/// Says for each of these topics which mirror fills it, if any. A topic is left out unless a leader
+/// answers for it quickly.
 pub(crate) async fn mirrors_of(
     client: &mut Client,
     topics: Vec<String>,

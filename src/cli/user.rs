@@ -105,7 +105,8 @@ struct Outcomes {
 #[derive(Debug, Serialize)]
 struct Outcome {
     user: String,
-    /// `created`, `exists`, `changed`, `deleted` or `absent`; in a dry run, `would-create` and so on
+    /// `created`, `exists`, `changed`, `deleted` or `absent`; in a dry run, `would-create` and so
+    /// on
     status: &'static str,
 }
 

@@ -73,7 +73,8 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
     number.checked_mul(1 << shift).ok_or_else(expected)
 }
 
-/// A note for each size on a command line that has a decimal unit. Flags read `MB` as MiB, and settings do not.
+/// A note for each size on a command line that has a decimal unit. Flags read `MB` as MiB, and
+/// settings do not.
 pub(crate) fn notes_on_sizes(command: &clap::Command, matches: &clap::ArgMatches) -> Vec<String> {
     if let Some((name, matches)) = matches.subcommand()
         && let Some(inner) = command.find_subcommand(name)
@@ -118,7 +119,8 @@ pub(crate) fn cell_bytes(count: u64) -> String {
     bytes(count).replace(' ', "")
 }
 
-/// A moment as milliseconds since 1970: a duration before now, such as `-15m`, or what [`absolute_moment_ms`] reads.
+/// A moment as milliseconds since 1970: a duration before now, such as `-15m`, or what
+/// [`absolute_moment_ms`] reads.
 pub(crate) fn moment_ms(text: &str) -> Result<i64, String> {
     match text.strip_prefix('-') {
         Some(ago) if ago.ends_with(char::is_alphabetic) => {

@@ -24,7 +24,8 @@ impl Waiting {
         }
     }
 
-    /// Waits for the next attempt, and prints the reason if it is new. Returns `false` once the time is up.
+    /// Waits for the next attempt, and prints the reason if it is new. Returns `false` once the
+    /// time is up.
     pub(super) async fn pause(&mut self, reason: &str) -> bool {
         if self.began.elapsed() >= self.within {
             return false;

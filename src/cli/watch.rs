@@ -1,4 +1,5 @@
-//! `--watch`: repeats a report until Ctrl-C. A terminal is redrawn, and any other output gets an entry for each change.
+//! `--watch`: repeats a report until Ctrl-C. A terminal is redrawn, and any other output gets an
+//! entry for each change.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;

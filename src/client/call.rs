@@ -141,7 +141,8 @@ pub trait Call: Sync {
     -> Result<Self::Response<'a>, DecodeError>;
 }
 
-/// A request without its type. The code that sends requests takes this, so that it is compiled once and not once for each API.
+/// A request without its type. The code that sends requests takes this, so that it is compiled once
+/// and not once for each API.
 pub(crate) trait Outgoing: Sync {
     fn api(&self) -> ApiKey;
     fn newest_version(&self) -> i16;
@@ -177,7 +178,8 @@ impl Incoming {
     }
 }
 
-/// A call in progress. Returning it boxed keeps its code in this crate; the body of an `async fn` is compiled by each caller's crate.
+/// A call in progress. Returning it boxed keeps its code in this crate; the body of an `async fn`
+/// is compiled by each caller's crate.
 pub(crate) type Calling<'a> =
     Pin<Box<dyn Future<Output = Result<Incoming, ClientError>> + Send + 'a>>;
 
@@ -279,8 +281,8 @@ calls! {
     PurgeTopic PurgeTopicRequest<'_> => PurgeTopicResponse<'a>;
 }
 
-/// This client has one transaction for each epoch, so it speaks version 1 of their protocol, which every broker knows. These are
-/// the last versions of its requests.
+/// This client has one transaction for each epoch, so it speaks version 1 of their protocol, which
+/// every broker knows. These are the last versions of its requests.
 const NEWEST_ADD_OF_CLIENTS: i16 = 3;
 const NEWEST_END_IN_SAME_EPOCH: i16 = 4;
 const NEWEST_PRODUCE_AFTER_ADD: i16 = 11;

@@ -26,8 +26,8 @@ pub struct Member {
 }
 
 impl Client {
-    /// From now on, asks the other brokers of the last metadata before the bootstrap addresses, which may lead to a broker that
-    /// is about to leave.
+    /// From now on, asks the other brokers of the last metadata before the bootstrap addresses,
+    /// which may lead to a broker that is about to leave.
     pub fn avoid(&mut self, leaving: i32) {
         let others = self.brokers.iter().filter(|(id, _)| **id != leaving);
         let others = others.map(|(_, link)| Arc::clone(link));

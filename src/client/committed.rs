@@ -90,7 +90,8 @@ impl Client {
 }
 
 impl Link {
-    /// Everything that these groups of this coordinator have committed. A group that the broker refuses is left out.
+    /// Everything that these groups of this coordinator have committed. A group that the broker
+    /// refuses is left out.
     pub async fn committed(
         &self,
         groups: &[String],
@@ -98,7 +99,8 @@ impl Link {
         self.committed_with(groups, false).await
     }
 
-    /// As `committed`. With `require_stable`, an offset that an open transaction may change is an error.
+    /// As `committed`. With `require_stable`, an offset that an open transaction may change is an
+    /// error.
     pub async fn committed_with(
         &self,
         groups: &[String],

@@ -1,7 +1,8 @@
 //! What a node tells the commands that run in its container.
 //!
-//! They cannot work it out from their environment, which lacks the node's flags and the variables of its start script. So the node
-//! answers each connection to a Unix socket with one JSON object. That needs no port, certificate or login, and reveals no secret.
+//! They cannot work it out from their environment, which lacks the node's flags and the variables
+//! of its start script. So the node answers each connection to a Unix socket with one JSON object.
+//! That needs no port, certificate or login, and reveals no secret.
 
 use std::io;
 use std::os::unix::net::UnixStream;

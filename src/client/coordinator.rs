@@ -1,8 +1,10 @@
 //! The broker that coordinates a group or a transactional id, and what only it answers.
 //!
-//! - Where the coordinator is gets asked anew for every try: it moves with its partition's leadership.
+//! - Where the coordinator is gets asked anew for every try: it moves with its partition's
+//!   leadership.
 //! - What a coordinator refuses because it is not the one, or not yet, is tried again until the
-//!   timeout. So is a request that may be repeated and whose answer got lost. A write is not: it may have been carried out.
+//!   timeout. So is a request that may be repeated and whose answer got lost. A write is not: it
+//!   may have been carried out.
 
 use std::sync::Arc;
 
@@ -250,7 +252,8 @@ fn may_try_again<R: CoordinatorCall>(error: &ClientError) -> bool {
     }
 }
 
-/// A coordinator that loses its partition, or cannot replicate in time, refuses what it has written.
+/// A coordinator that loses its partition, or cannot replicate in time, refuses what it has
+/// written.
 fn may_be_carried_out(error: &ClientError) -> bool {
     matches!(
         error,

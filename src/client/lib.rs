@@ -3,7 +3,8 @@
 //! - One connection per broker, opened when first used.
 //! - Any bootstrap broker that answers will do; admin requests go to it, as every broker forwards
 //!   them to the controller.
-//! - Metadata is asked again when a broker says that ours is stale; nothing is refreshed by a timer.
+//! - Metadata is asked again when a broker says that ours is stale; nothing is refreshed by a
+//!   timer.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
@@ -138,8 +139,8 @@ impl Client {
         i32::try_from(self.timeout.as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// Asks any broker. Only a broker that cannot be reached is passed over: a request that was sent
-    /// may have been carried out.
+    /// Asks any broker. Only a broker that cannot be reached is passed over: a request that was
+    /// sent may have been carried out.
     pub async fn call_any<R: Call>(&mut self, request: &R) -> Result<Answer<R>, ClientError> {
         self.call_any_waiting(request, Duration::ZERO).await
     }
@@ -164,7 +165,8 @@ impl Client {
                 break;
             };
             match link.send(request, held).await {
-                // A connection begins with ApiVersions, so none of these brokers has received a request that changes anything.
+                // A connection begins with ApiVersions, so none of these brokers has received a
+                // request that changes anything.
                 Err(
                     error @ (ClientError::Connect { .. }
                     | ClientError::Handshake { .. }
@@ -185,8 +187,9 @@ impl Client {
         Err(unreachable.unwrap_or(ClientError::UnknownBroker { broker: -1 }))
     }
 
-    /// Has `ask` get something from brokers by the latest metadata, again and again while its error may pass: a broker that has
-    /// just died is listed until the controller has noticed, and its successor has to load first.
+    /// Has `ask` get something from brokers by the latest metadata, again and again while its error
+    /// may pass: a broker that has just died is listed until the controller has noticed, and its
+    /// successor has to load first.
     pub async fn ask_brokers<T>(
         &mut self,
         topics: Topics<'_>,

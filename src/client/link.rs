@@ -111,7 +111,8 @@ impl Link {
         connection.tell(request, version, self.timeout).await
     }
 
-    /// The listener's mechanisms, if it has logins. Such a listener closes a connection without a word, as a broker that stops does.
+    /// The listener's mechanisms, if it has logins. Such a listener closes a connection without a
+    /// word, as a broker that stops does.
     async fn required_login(&self) -> Option<String> {
         let within = PROBE_WITHIN.min(self.timeout);
         let connection = Connection::open(&self.address, within, &self.security).await;

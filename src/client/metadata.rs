@@ -41,7 +41,8 @@ pub struct Partition {
     pub replicas: Vec<i32>,
     pub isr: Vec<i32>,
     pub offline: Vec<i32>,
-    /// The replicas that a move is adding. A metadata response does not name them, so this is empty until the caller fills it.
+    /// The replicas that a move is adding. A metadata response does not name them, so this is empty
+    /// until the caller fills it.
     pub adding: Vec<i32>,
 }
 
@@ -125,8 +126,9 @@ impl Partition {
         is_under_replicated(self.isr.len(), self.replicas.len(), self.adding.len())
     }
 
-    /// Whether writes with `acks=all` are refused, as they are without a leader. A leader never requires more in-sync replicas
-    /// than the partition has replicas, not counting those that a move is adding.
+    /// Whether writes with `acks=all` are refused, as they are without a leader. A leader never
+    /// requires more in-sync replicas than the partition has replicas, not counting those that a
+    /// move is adding.
     pub fn is_under_min_isr(&self, min_isr: Option<usize>) -> bool {
         let settled = self.replicas.len().saturating_sub(self.adding.len());
         let required = min_isr.unwrap_or(0).min(settled);

@@ -18,7 +18,8 @@ use crate::{Client, ClientError, told};
 pub use inventory::Inventory;
 pub use reports::{Compared, Holder, KeptTopic, KeyedRecord, SincePromotion, SplitTransaction};
 
-/// How long a broker may work on an order. It asks the source several times, and a promotion copies the offsets of all groups.
+/// How long a broker may work on an order. It asks the source several times, and a promotion copies
+/// the offsets of all groups.
 const ORDER_WITHIN: Duration = Duration::from_mins(5);
 
 /// What an operator asks of one mirror.
@@ -32,11 +33,13 @@ pub enum Order {
         /// Takes over the local topics that the source has mirrored and promoted.
         reverse: bool,
         dry_run: bool,
-        /// Lets the dry run of a reversal assume that the source has been promoted, and answer with [`Receipt::waiting_for`].
+        /// Lets the dry run of a reversal assume that the source has been promoted, and answer with
+        /// [`Receipt::waiting_for`].
         #[serde(default)]
         before_promotion: bool,
     },
-    /// Replaces the options. Other addresses need the secret again, so that a stored password cannot be sent elsewhere.
+    /// Replaces the options. Other addresses need the secret again, so that a stored password
+    /// cannot be sent elsewhere.
     Alter {
         options: MirrorOptions,
         secret: Option<SourceSecret>,
@@ -68,7 +71,8 @@ pub enum Order {
         partition: i32,
         from: i64,
     },
-    /// Like [`Self::Create`], for a standby. It is an order of its own, so that an earlier release refuses it.
+    /// Like [`Self::Create`], for a standby. It is an order of its own, so that an earlier release
+    /// refuses it.
     CreateStandby {
         options: MirrorOptions,
         secret: SourceSecret,
@@ -81,7 +85,8 @@ pub enum Order {
     MakeStandby {
         dry_run: bool,
     },
-    /// Makes the cluster read-only, or ends that, and returns once all live brokers know. It is about no mirror.
+    /// Makes the cluster read-only, or ends that, and returns once all live brokers know. It is
+    /// about no mirror.
     SetReadOnly {
         is_on: bool,
     },
@@ -146,7 +151,8 @@ pub struct Receipt {
     pub compared: Option<Compared>,
     /// The same as [`SyncStatus::differences`].
     pub differences: Vec<String>,
-    /// What the creation of a standby, or a conversion to one, removes from this cluster or overwrites.
+    /// What the creation of a standby, or a conversion to one, removes from this cluster or
+    /// overwrites.
     pub removals: Vec<String>,
 }
 
@@ -158,7 +164,8 @@ pub struct TopicReceipt {
     pub promotion: Option<Promotion>,
     /// The offsets that a reversal sets aside.
     pub set_aside: Vec<OffsetRange>,
-    /// These offsets contain transactions that the forced promotion has aborted, and that this cluster may have committed.
+    /// These offsets contain transactions that the forced promotion has aborted, and that this
+    /// cluster may have committed.
     pub aborted: Vec<OffsetRange>,
     /// The offsets that the source has deleted since the promotion.
     pub trimmed: Vec<OffsetRange>,
@@ -205,19 +212,23 @@ pub struct SyncStatus {
     pub groups: usize,
     pub acls: usize,
     pub quotas: usize,
-    /// What the mirror cannot do, each with the reason and the way out. Stopped partitions are listed with their topics.
+    /// What the mirror cannot do, each with the reason and the way out. Stopped partitions are
+    /// listed with their topics.
     pub problems: Vec<String>,
     /// What the mirror leaves out on purpose.
     pub notes: Vec<String>,
     /// The offsets that the source deleted before they were copied, until an operator accepts that.
     pub missed: Vec<String>,
-    /// The partitions that start later than the source's, but lack only records that its retention is about to delete.
+    /// The partitions that start later than the source's, but lack only records that its retention
+    /// is about to delete.
     pub expired_starts: Vec<(String, i32)>,
     /// The partitions that had a hole or a missing start.
     pub lacking: Vec<String>,
-    /// What differs between the clusters, and the mirror does not copy. A promotion names these and goes ahead.
+    /// What differs between the clusters, and the mirror does not copy. A promotion names these and
+    /// goes ahead.
     pub differences: Vec<String>,
-    /// Whether the copy is known to have all records that the source had when the stored offsets of groups were read.
+    /// Whether the copy is known to have all records that the source had when the stored offsets of
+    /// groups were read.
     pub offsets_confirmed: bool,
     /// The number of users, if the mirror copies them.
     pub users: Option<usize>,
@@ -245,7 +256,8 @@ pub struct PartitionStatus {
     pub state: PartitionState,
     /// Why the partition waits or has stopped.
     pub reason: Option<String>,
-    /// Whether it has waited for longer than a failover takes, so that it probably needs an operator.
+    /// Whether it has waited for longer than a failover takes, so that it probably needs an
+    /// operator.
     #[serde(default)]
     pub stalled: bool,
     /// The local log start.
@@ -256,11 +268,13 @@ pub struct PartitionStatus {
     pub source_end_offset: Option<i64>,
     /// The difference between the two ends.
     pub lag: Option<u64>,
-    /// How long ago the source had nothing that is missing here. It is 0 while the partition keeps up.
+    /// How long ago the source had nothing that is missing here. It is 0 while the partition keeps
+    /// up.
     pub lag_ms: Option<u64>,
     /// The source's log start, as it was last seen.
     pub source_start_offset: Option<i64>,
-    /// The offsets below the local end that the source has and this copy lacks: holes, and a missing start.
+    /// The offsets below the local end that the source has and this copy lacks: holes, and a
+    /// missing start.
     #[serde(default)]
     pub missing: Vec<OffsetRange>,
 }

@@ -10,7 +10,8 @@ use crate::{Client, ClientError};
 const FAILOVER_WAIT: Duration = Duration::from_secs(15);
 
 impl Client {
-    /// Returns the HTTP status and the body of the registry's answer. `target` is the percent-encoded path with its query.
+    /// Returns the HTTP status and the body of the registry's answer. `target` is the
+    /// percent-encoded path with its query.
     pub async fn call_registry(
         &mut self,
         method: &str,

@@ -1,8 +1,10 @@
-//! The JSON documents of `DescribeRemote` and `ManageRemote`: the state of the object store, of backups and of sweeps.
+//! The JSON documents of `DescribeRemote` and `ManageRemote`: the state of the object store, of
+//! backups and of sweeps.
 
 use serde::{Deserialize, Serialize};
 
-/// The action of `ManageRemote` that starts a backup. Like the other actions, it returns a [`Ticket`] at once.
+/// The action of `ManageRemote` that starts a backup. Like the other actions, it returns a
+/// [`Ticket`] at once.
 pub const BACKUP: &str = "backup";
 
 /// The action that starts a backup which reuses no copy of an earlier one.
@@ -30,7 +32,8 @@ pub enum Action {
     Verify {
         backup: Option<i64>,
     },
-    /// Creates the topic `name` from the `topic` in a backup. [`RemoteStatus::restoring`] lists it until it is complete.
+    /// Creates the topic `name` from the `topic` in a backup. [`RemoteStatus::restoring`] lists it
+    /// until it is complete.
     Restore {
         topic: String,
         name: String,
@@ -41,13 +44,14 @@ pub enum Action {
     Attach {
         prefix: Option<String>,
     },
-    /// Fills [`Receipt::contents`] with what one backup, or each of them, has under the name `topic`.
+    /// Fills [`Receipt::contents`] with what one backup, or each of them, has under the name
+    /// `topic`.
     List {
         topic: String,
         backup: Option<i64>,
     },
-    /// Chooses and checks the backup as `Restore` does, and creates nothing. It is an action of its own, because an older broker
-    /// would ignore a new field of `Restore`.
+    /// Chooses and checks the backup as `Restore` does, and creates nothing. It is an action of its
+    /// own, because an older broker would ignore a new field of `Restore`.
     PlanRestore {
         topic: String,
         name: String,
@@ -84,7 +88,8 @@ pub struct Receipt {
     /// The id of the backup that it has used.
     pub backup: Option<i64>,
     pub warnings: Vec<String>,
-    /// The topic in the backups that were listed, oldest first, or in the one that a restore has chosen.
+    /// The topic in the backups that were listed, oldest first, or in the one that a restore has
+    /// chosen.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub contents: Vec<TopicInBackup>,
     /// The groups that a restore has given their positions.
@@ -92,7 +97,8 @@ pub struct Receipt {
     pub restored_groups: Vec<String>,
 }
 
-/// What one backup has under a topic's name. Its lists may be shortened, but its counts cover everything.
+/// What one backup has under a topic's name. Its lists may be shortened, but its counts cover
+/// everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicInBackup {
@@ -164,9 +170,11 @@ pub struct StoredBackup {
     pub pinned: bool,
     /// The size of its records, if the metadata record it.
     pub bytes: Option<u64>,
-    /// The first lost object that it needs, in a sentence. It is not known while [`RemoteStatus::checking`] is true.
+    /// The first lost object that it needs, in a sentence. It is not known while
+    /// [`RemoteStatus::checking`] is true.
     pub damage: Option<String>,
-    /// Whether the latest sweep could not read a directory, so that the backup may have damage that is not known.
+    /// Whether the latest sweep could not read a directory, so that the backup may have damage that
+    /// is not known.
     pub unchecked: bool,
 }
 
@@ -195,7 +203,8 @@ pub struct RemoteStatus {
     pub inherited_bytes: u64,
     /// Whether sweeps wait for an operator, as they do after a recovery of the quorum.
     pub sweeps_held: bool,
-    /// Whether the broker in charge is still looking for missing objects, as it does after a restart or a failover.
+    /// Whether the broker in charge is still looking for missing objects, as it does after a
+    /// restart or a failover.
     pub checking: bool,
     pub last_sweep: Option<SweepReport>,
     pub backup: BackupStatus,
@@ -276,7 +285,8 @@ impl BackupStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupInfo {
-    /// Everything that was acknowledged before this time is in the backup. The number is also the backup's id.
+    /// Everything that was acknowledged before this time is in the backup. The number is also the
+    /// backup's id.
     pub moment_ms: i64,
     /// The size of its records, most of which it shares with other backups.
     pub bytes: u64,

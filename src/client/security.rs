@@ -1,4 +1,5 @@
-//! How a command secures its connections, and what to tell people when a listener wants it otherwise.
+//! How a command secures its connections, and what to tell people when a listener wants it
+//! otherwise.
 
 use std::io;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ pub struct Security {
     logins: Vec<Login>,
     /// Which of them worked last.
     current: AtomicUsize,
-    /// Inside a node there are no connections: this takes the requests, in the name of the console's user.
+    /// Inside a node there are no connections: this takes the requests, in the name of the
+    /// console's user.
     pub(super) relay: Option<Arc<dyn Relay>>,
     /// If the credentials can change, this supplies those of each new connection.
     pub(super) renewal: Option<Box<Renewal>>,
@@ -67,7 +69,8 @@ impl Security {
         self.logins.get(self.current.load(Ordering::Relaxed))
     }
 
-    /// Another mechanism is tried only if the listener does not offer ours: a wrong password is sent once.
+    /// Another mechanism is tried only if the listener does not offer ours: a wrong password is
+    /// sent once.
     pub(super) async fn open(
         &self,
         address: &HostPort,

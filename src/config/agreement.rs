@@ -278,7 +278,8 @@ pub fn value(layers: &Layers<'_>, image: &MetadataImage, name: &str) -> String {
     Holders::ALL.value(layers, image, name)
 }
 
-/// Like [`value`], for a setting in milliseconds or minutes. The largest duration stands for no limit.
+/// Like [`value`], for a setting in milliseconds or minutes. The largest duration stands for no
+/// limit.
 pub fn duration(layers: &Layers<'_>, image: &MetadataImage, name: &str) -> Duration {
     let unit = if name.ends_with(".minutes") {
         60_000
@@ -306,7 +307,8 @@ pub fn topic_entries(
     Holders::ALL.topic_entries(layers, image, replication_factor)
 }
 
-/// The defaults of topics and groups that the node with these `layers` uses, by the names of the broker settings.
+/// The defaults of topics and groups that the node with these `layers` uses, by the names of the
+/// broker settings.
 pub fn defaults(layers: &Layers<'_>, image: &MetadataImage) -> Overrides {
     let of_topics = topic_keys::TOPIC_KEYS
         .iter()

@@ -17,7 +17,8 @@ pub fn is_inside() -> bool {
     std::env::var_os("OTTLA_IMAGE_LOG_DIRS").is_some()
 }
 
-/// Replaces the image's default data directory with a volume that was mounted for Kafka, where that is safe. Returns warnings.
+/// Replaces the image's default data directory with a volume that was mounted for Kafka, where that
+/// is safe. Returns warnings.
 pub(crate) fn choose_data_dir(
     dir: &mut String,
     log_dir: Option<&str>,

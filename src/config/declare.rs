@@ -1,13 +1,15 @@
 //! How the tables in the `*_keys` modules declare their settings.
 //!
-//! A declaration starts with [`key`] and ends with [`Declaration::doc`], so no setting lacks a description. [`keys!`] makes each
-//! declaration both a row of its table and a constant, through which the code reads the setting.
+//! A declaration starts with [`key`] and ends with [`Declaration::doc`], so no setting lacks a
+//! description. [`keys!`] makes each declaration both a row of its table and a constant, through
+//! which the code reads the setting.
 
 use crate::key::{ConfigKey, Effect, Kind, Update, Valid};
 
 /// Declares a table, and a constant for each of its rows.
 ///
-/// The table repeats the declarations instead of listing the constants, so the dead-code lint reports a setting that nothing reads.
+/// The table repeats the declarations instead of listing the constants, so the dead-code lint
+/// reports a setting that nothing reads.
 macro_rules! keys {
     (
         $(#[$table_attribute:meta])*
@@ -24,7 +26,8 @@ pub(crate) use keys;
 /// A setting that has no description yet.
 pub(crate) struct Declaration(ConfigKey);
 
-/// Starts the declaration of a setting that has no default, accepts any value of its kind, and is read only at startup.
+/// Starts the declaration of a setting that has no default, accepts any value of its kind, and is
+/// read only at startup.
 pub(crate) const fn key(name: &'static str, kind: Kind) -> Declaration {
     Declaration(ConfigKey {
         name,

@@ -13,7 +13,8 @@ use crate::{
 /// The rates that throttle replica moves. Kafka describes them only while they are set, and scripts
 /// rely on that to find leftover throttles.
 const THROTTLES: [&str; 3] = crate::move_throttle::RATES;
-/// Kafka describes it as dynamic, although neither Kafka nor ottla lets a running listener change its protocol.
+/// Kafka describes it as dynamic, although neither Kafka nor ottla lets a running listener change
+/// its protocol.
 const PROTOCOL_MAP: &str = broker_keys::LISTENER_SECURITY_PROTOCOL_MAP.name;
 
 /// One setting as `DescribeConfigs` reports it.

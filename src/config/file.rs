@@ -50,7 +50,8 @@ pub(crate) fn read_node(path: &Path) -> Result<Vec<(String, String)>, ConfigErro
     Ok(pairs)
 }
 
-/// Reads a client's file. The settings of librdkafka also appear under the names that the Java client has for them.
+/// Reads a client's file. The settings of librdkafka also appear under the names that the Java
+/// client has for them.
 ///
 /// # Errors
 /// [`ConfigError`] if the file cannot be read or parsed.

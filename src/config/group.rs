@@ -35,7 +35,8 @@ pub struct GroupConfig {
     /// The most bytes that one event may write to the topic. A classic group is one record, so this
     /// also limits its size.
     pub event_bytes_max: usize,
-    /// The work that a group may cause without a pause, counted in partitions. It is not a setting: only tests change it.
+    /// The work that a group may cause without a pause, counted in partitions. It is not a setting:
+    /// only tests change it.
     pub work_at_once: usize,
 }
 
@@ -46,7 +47,8 @@ impl GroupConfig {
     /// The limit leaves a margin for records that are larger than estimated, and for the conversion
     /// of a group, which rewrites the group in a larger form.
     ///
-    /// Earlier releases took the limit from the node's setting alone. The margin shrinks so that their groups still fit.
+    /// Earlier releases took the limit from the node's setting alone. The margin shrinks so that
+    /// their groups still fit.
     pub fn limit_events(&mut self, batch_bytes_max: u32) {
         let batch_bytes = batch_bytes_max as usize;
         let accepted_before = self.topic.event_bytes_max().min(batch_bytes);
@@ -243,6 +245,7 @@ impl Default for GroupConfig {
     }
 }
 
-/// The member id with which `ottla topic alter` commits the start of partitions that it has added. The coordinator accepts that
-/// even while the group has members, but only as offset 0 of a partition in which the group has no offset.
+/// The member id with which `ottla topic alter` commits the start of partitions that it has added.
+/// The coordinator accepts that even while the group has members, but only as offset 0 of a
+/// partition in which the group has no offset.
 pub const ADDED_PARTITIONS_MEMBER: &str = "ottla-added-partitions";

@@ -1,4 +1,5 @@
-//! The configs of a single group: Kafka 4.4's names, types and ranges, for the new consumer protocol (KIP-848) and share groups.
+//! The configs of a single group: Kafka 4.4's names, types and ranges, for the new consumer
+//! protocol (KIP-848) and share groups.
 //!
 //! A group that does not set a config uses the broker's value. The node's bounds apply to every
 //! value, even to one that was set while the bounds were wider.
@@ -79,7 +80,8 @@ keys! {
 }
 
 impl ConfigKey {
-    /// Makes this a setting of groups, all of which can change at run time. `broker` gives the default, unless the key has its own.
+    /// Makes this a setting of groups, all of which can change at run time. `broker` gives the
+    /// default, unless the key has its own.
     const fn for_groups(mut self, broker: Option<&Self>) -> GroupKey {
         self.update = Update::Dynamic;
         let broker = match broker {

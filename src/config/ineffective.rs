@@ -1,4 +1,5 @@
-//! Finds the settings that a node was given and that have no effect. The log, `ottla node config` and `ottla doctor` show this one list.
+//! Finds the settings that a node was given and that have no effect. The log, `ottla node config`
+//! and `ottla doctor` show this one list.
 //!
 //! No entry repeats a value, because it may be a secret (A3).
 
@@ -33,7 +34,8 @@ pub struct Ineffective {
     pub origin: Origin,
     /// A sentence that names the setting or variable, and says why it has no effect.
     pub message: String,
-    /// What the operator should do. It is `None` if the operator expects this, as when a flag overrides the file.
+    /// What the operator should do. It is `None` if the operator expects this, as when a flag
+    /// overrides the file.
     pub cure: Option<String>,
 }
 
@@ -129,7 +131,8 @@ impl StaticConfig {
             .collect()
     }
 
-    /// Returns the given key that takes precedence over `key`. As in Kafka, the sources of the two keys do not matter.
+    /// Returns the given key that takes precedence over `key`. As in Kafka, the sources of the two
+    /// keys do not matter.
     pub(crate) fn overriding_synonym(&self, key: &str) -> Option<(&'static str, &Origin)> {
         let winner =
             if let Some([winner, _]) = SYNONYMS.into_iter().find(|[_, loser]| *loser == key) {

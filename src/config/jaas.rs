@@ -1,5 +1,6 @@
-//! JAAS configurations: the line of `sasl.jaas.config`, as in `some.LoginModule required name="value" other=value;`, and files, which
-//! group such lines into sections.
+//! JAAS configurations: the line of `sasl.jaas.config`, as in
+//! `some.LoginModule required name="value" other=value;`, and files, which group such lines into
+//! sections.
 //!
 //! No error repeats an option, because options hold passwords.
 
@@ -91,8 +92,9 @@ impl File {
         Ok(Self { path, sections })
     }
 
-    /// The options for a mechanism in the first of `sections` that exists. `kind` is the name of the mechanism's module. If several
-    /// such modules have an option, the first one counts, as in Kafka.
+    /// The options for a mechanism in the first of `sections` that exists. `kind` is the name of
+    /// the mechanism's module. If several such modules have an option, the first one counts, as in
+    /// Kafka.
     pub(super) fn options(
         &self,
         sections: &[&str],

@@ -49,7 +49,8 @@ pub struct LiveConfig {
     pub is_assignment_interval_given: bool,
     /// Requests that take this long are logged.
     pub slow_request_ms: u64,
-    /// The time between the starts of two scheduled passes of the scrubber; `None` if they are turned off.
+    /// The time between the starts of two scheduled passes of the scrubber; `None` if they are
+    /// turned off.
     pub scrub_interval: Option<Duration>,
     /// The bytes per second that the scrubber reads.
     pub scrub_rate: u64,

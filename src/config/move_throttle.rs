@@ -1,8 +1,10 @@
-//! The names of the settings that throttle moves, and the marker with which a request says that a throttle belongs to a move.
+//! The names of the settings that throttle moves, and the marker with which a request says that a
+//! throttle belongs to a move.
 
 use crate::{broker_keys, topic_keys};
 
-/// A key in an `IncrementalAlterConfigs` request that is never stored. Its value is [`BEGIN`] or [`END`].
+/// A key in an `IncrementalAlterConfigs` request that is never stored. Its value is [`BEGIN`] or
+/// [`END`].
 pub const MARKER: &str = "ottla.move.throttle";
 /// The throttles that the request sets for the same resource last only until their moves are over.
 pub const BEGIN: &str = "begin";

@@ -242,7 +242,8 @@ impl NodeConfig {
         check_retention(&typed.0)?;
         let storage = typed.storage()?;
         let http = HttpConfig::resolve(&typed, broker_keys::HTTP_LISTENER)?;
-        // A node that leaves the quorum's listener out of `listeners` still has its protocol and its settings.
+        // A node that leaves the quorum's listener out of `listeners` still has its protocol and
+        // its settings.
         let named = controller_names
             .iter()
             .find(|name| protocol_of(name, &map).is_ok());
@@ -478,7 +479,8 @@ impl NodeConfig {
         Ok(())
     }
 
-    /// Records must not travel between brokers with less protection than the operator has asked for.
+    /// Records must not travel between brokers with less protection than the operator has asked
+    /// for.
     fn check_inter_broker_protocol(&self) -> Result<(), ConfigError> {
         let key = broker_keys::SECURITY_INTER_BROKER_PROTOCOL;
         let requested = self.values.text(key.name).and_then(SecurityProtocol::parse);

@@ -1,7 +1,9 @@
-//! Config providers (KIP-421): a value such as `${env:PASSWORD}` stands for a variable, a key in a file, or a file in a directory.
+//! Config providers (KIP-421): a value such as `${env:PASSWORD}` stands for a variable, a key in a
+//! file, or a file in a directory.
 //!
-//! Kafka leaves a placeholder that it cannot resolve in the value, where it may become a password that anybody can read. Here it is an
-//! error. A resolved value is not searched for placeholders again, and no error repeats it.
+//! Kafka leaves a placeholder that it cannot resolve in the value, where it may become a password
+//! that anybody can read. Here it is an error. A resolved value is not searched for placeholders
+//! again, and no error repeats it.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

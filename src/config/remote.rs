@@ -1,4 +1,5 @@
-//! A node's settings for the object store: where it is, how it is used, and whether backups go there.
+//! A node's settings for the object store: where it is, how it is used, and whether backups go
+//! there.
 
 use std::time::Duration;
 
@@ -181,7 +182,8 @@ impl RemoteConfig {
 }
 
 impl LiveRemoteConfig {
-    /// Earlier releases stored these keys without checking their ranges, so a 0 may be in the metadata.
+    /// Earlier releases stored these keys without checking their ranges, so a 0 may be in the
+    /// metadata.
     pub(super) fn resolve(typed: &Typed<'_>) -> Self {
         let count = |key| typed.number::<usize>(key).unwrap_or(1).max(1);
         let limit = |key| rate(typed, key).filter(|rate| *rate > 0);

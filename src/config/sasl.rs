@@ -227,8 +227,9 @@ impl TokenConfig {
 }
 
 impl PasswordLogin {
-    /// The options `username` and `password` of the mechanism's JAAS line, or else librdkafka's `sasl.username` and `sasl.password`.
-    /// Returns `None` if one is missing, or if the mechanism has no passwords.
+    /// The options `username` and `password` of the mechanism's JAAS line, or else librdkafka's
+    /// `sasl.username` and `sasl.password`. Returns `None` if one is missing, or if the mechanism
+    /// has no passwords.
     ///
     /// # Errors
     /// The line can't be read.

@@ -1,4 +1,5 @@
-//! The settings of share groups: the broker's defaults and bounds, and the rules that one group gets from them.
+//! The settings of share groups: the broker's defaults and bounds, and the rules that one group
+//! gets from them.
 
 pub mod letter;
 
@@ -107,7 +108,8 @@ pub struct ShareRules {
     pub is_read_committed: bool,
     pub may_renew: bool,
     pub has_dead_letters: bool,
-    /// How long a record waits after its first failed delivery. Each further failure doubles the wait, up to `retry_delay_max`.
+    /// How long a record waits after its first failed delivery. Each further failure doubles the
+    /// wait, up to `retry_delay_max`.
     pub retry_delay: Duration,
     pub retry_delay_max: Duration,
 }

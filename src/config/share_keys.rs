@@ -1,6 +1,7 @@
 //! The broker settings of share groups, with Kafka 4.4's names, defaults and ranges.
 //!
-//! The longest lock and the highest delivery limit are above Kafka's, so that a queue of slow jobs needs no restart of the brokers.
+//! The longest lock and the highest delivery limit are above Kafka's, so that a queue of slow jobs
+//! needs no restart of the brokers.
 
 use crate::declare::{key, keys};
 use crate::key::{ConfigKey, Kind, Valid};

@@ -288,8 +288,8 @@ impl StaticConfig {
         self.values.iter().map(|(key, value)| (key.as_str(), value))
     }
 
-    /// Whether the value of `key` must not be shown. Besides passwords, that is any text from a config provider, and a URL that may
-    /// hold credentials.
+    /// Whether the value of `key` must not be shown. Besides passwords, that is any text from a
+    /// config provider, and a URL that may hold credentials.
     pub fn is_secret(&self, key: &str) -> bool {
         broker_keys::find_given(key).is_none_or(|known| {
             let is_text = matches!(known.kind, Kind::String | Kind::List | Kind::Class);

@@ -1,4 +1,5 @@
-//! A subscription to clients' metrics (KIP-714): the configs of a resource of the type `CLIENT_METRICS`, with Kafka's names and rules.
+//! A subscription to clients' metrics (KIP-714): the configs of a resource of the type
+//! `CLIENT_METRICS`, with Kafka's names and rules.
 //!
 //! A subscription exists as long as one of its keys is set.
 

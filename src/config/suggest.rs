@@ -16,7 +16,8 @@ pub(super) fn hint(suggestion: Option<&str>) -> String {
         broker_keys::METADATA_LOG_DIR.name,
     ];
     match suggestion {
-        // Kafka has ignored the misspelt key, so the data is elsewhere. Correcting it would start the node with an empty directory.
+        // Kafka has ignored the misspelt key, so the data is elsewhere. Correcting it would start
+        // the node with an empty directory.
         Some(key) if directories.contains(&key) => {
             "; remove it, and check where the node's data is with `ottla node config`".to_owned()
         }

@@ -63,10 +63,12 @@ impl Tiering {
         })
     }
 
-    /// Checks a topic's new settings together with the defaults that it inherits, in the same order as Kafka.
+    /// Checks a topic's new settings together with the defaults that it inherits, in the same order
+    /// as Kafka.
     ///
     /// # Errors
-    /// They contradict each other, or they turn tiering off without permission to delete the uploaded records.
+    /// They contradict each other, or they turn tiering off without permission to delete the
+    /// uploaded records.
     pub fn check(layers: &Layers<'_>, was_enabled: bool) -> Result<(), TopicConfigError> {
         let typed = Typed(layers);
         if !layers.topic.is_some_and(Self::is_enabled) {

@@ -13,7 +13,8 @@ use super::security_keys::{self, LISTENER_PREFIX};
 pub const QUORUM_CHOICES: &str = "to do without client certificates, give all nodes the same --secret-file, use SASL_SSL on that \
      port, or set cluster.allow.unauthenticated.nodes=true";
 
-/// The settings that say where a listener's certificates are. `kafka-configs` can change them for one listener of one node.
+/// The settings that say where a listener's certificates are. `kafka-configs` can change them for
+/// one listener of one node.
 const STORE_KEYS: [&ConfigKey; 11] = [
     security_keys::SSL_KEY_LOCATION,
     security_keys::SSL_KEY_PASSWORD,
@@ -28,7 +29,8 @@ const STORE_KEYS: [&ConfigKey; 11] = [
     security_keys::SSL_TRUSTSTORE_TYPE,
 ];
 
-/// The listener and the key in `listener.name.LISTENER.KEY`, if the key says where certificates are.
+/// The listener and the key in `listener.name.LISTENER.KEY`, if the key says where certificates
+/// are.
 pub fn store_key(name: &str) -> Option<(&str, ConfigKey)> {
     let (listener, key) = name.strip_prefix(LISTENER_PREFIX)?.split_once('.')?;
     let key = STORE_KEYS.into_iter().find(|it| it.name == key)?;
@@ -114,7 +116,8 @@ impl TlsConfig {
             security_keys::SSL_KEYSTORE_KEY,
             security_keys::SSL_KEY_LOCATION,
         )?;
-        // If a listener's key store replaces the chain that is given as text, it replaces the key that is given as text too.
+        // If a listener's key store replaces the chain that is given as text, it replaces the key
+        // that is given as text too.
         let is_replaced = matches!(chain, Some(Store::File(_)))
             && settings
                 .secret(security_keys::SSL_KEYSTORE_CERTIFICATE_CHAIN)
@@ -192,7 +195,8 @@ impl TlsConfig {
     }
 }
 
-/// The PEM text of one setting or the file of another, whichever is given under the more specific name.
+/// The PEM text of one setting or the file of another, whichever is given under the more specific
+/// name.
 fn store(
     settings: &Lookup<'_>,
     text_key: &ConfigKey,

@@ -141,7 +141,8 @@ pub struct TopicConfig {
     pub is_delete_protected: bool,
     /// `unclean.leader.election.enable`.
     pub unclean_leader_election: bool,
-    /// `producer.id.expiration.ms`, which is the broker's: a producer idle for this long is forgotten.
+    /// `producer.id.expiration.ms`, which is the broker's: a producer idle for this long is
+    /// forgotten.
     pub producer_id_expiration: Duration,
 }
 
@@ -347,7 +348,8 @@ impl TopicConfig {
         Ok(checked)
     }
 
-    /// Whether `flush.messages` starts fsyncs for which Kafka would delay an acknowledgement, and ottla does not.
+    /// Whether `flush.messages` starts fsyncs for which Kafka would delay an acknowledgement, and
+    /// ottla does not.
     pub const fn acknowledges_before_flush(&self) -> bool {
         self.flush_messages.is_some() && !self.flush_on_ack
     }

@@ -1,4 +1,5 @@
-//! Reads a node's settings as flags, numbers and durations. Each setting is named by its constant in a `*_keys` module.
+//! Reads a node's settings as flags, numbers and durations. Each setting is named by its constant
+//! in a `*_keys` module.
 
 use std::time::Duration;
 
@@ -33,19 +34,22 @@ impl Typed<'_> {
         self.text(key)?.parse().ok()
     }
 
-    /// Returns `None` if the setting has no value, or one that `T` cannot hold, such as -1 for "no limit".
+    /// Returns `None` if the setting has no value, or one that `T` cannot hold, such as -1 for "no
+    /// limit".
     pub(crate) fn number<T: TryFrom<i64>>(&self, key: &ConfigKey) -> Option<T> {
         T::try_from(self.text(key)?.parse::<i64>().ok()?).ok()
     }
 
-    /// Reads a setting in which a negative number means "no limit", which is returned as the largest number.
+    /// Reads a setting in which a negative number means "no limit", which is returned as the
+    /// largest number.
     pub(crate) fn u64_or_unlimited(&self, key: &ConfigKey) -> u64 {
         self.number(key).unwrap_or(u64::MAX)
     }
 
     /// Reads a setting that has a default and cannot be negative, as do the four methods below.
     ///
-    /// Only a dynamic value that another release has stored can be negative or malformed. It is read as "no limit".
+    /// Only a dynamic value that another release has stored can be negative or malformed. It is
+    /// read as "no limit".
     pub(crate) fn u64(&self, key: &ConfigKey) -> u64 {
         let is_unsigned = matches!(key.valid, Valid::AtLeast(0..) | Valid::Between(0.., _));
         debug_assert!(
@@ -72,7 +76,8 @@ impl Typed<'_> {
         Duration::from_millis(self.u64(key))
     }
 
-    /// Reads a duration in which a negative number means "never", which is returned as a time that never passes.
+    /// Reads a duration in which a negative number means "never", which is returned as a time that
+    /// never passes.
     pub(crate) fn millis_or_unlimited(&self, key: &ConfigKey) -> Duration {
         Duration::from_millis(self.u64_or_unlimited(key))
     }

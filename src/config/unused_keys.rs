@@ -71,7 +71,8 @@ const fn unused(name: &'static str, kind: Kind, default: Option<&'static str>) -
 }
 
 keys! {
-    /// The settings whose values `security/classes` checks, because they name Java code that decides about access.
+    /// The settings whose values `security/classes` checks, because they name Java code that
+    /// decides about access.
     static CLASS_KEYS: &[ConfigKey];
 
     pub(crate) ALTER_CONFIG_POLICY_CLASS_NAME = unused("alter.config.policy.class.name", Kind::Class, None);

@@ -1,7 +1,9 @@
-//! The commands that the controller accepts, with their results and errors. Pure: it uses no I/O and no clock.
+//! The commands that the controller accepts, with their results and errors. Pure: it uses no I/O
+//! and no clock.
 //!
-//! The quorum's log never contains commands, only the metadata records that they produce. Each error carries the details for its
-//! message. `broker/admin_error.rs` maps the errors to Kafka error codes.
+//! The quorum's log never contains commands, only the metadata records that they produce. Each
+//! error carries the details for its message. `broker/admin_error.rs` maps the errors to Kafka
+//! error codes.
 
 mod checkups;
 mod directories;
@@ -56,9 +58,11 @@ pub enum Command {
     CreateTopics(CreateTopics),
     /// Delete topics permanently.
     DeleteTopics(DeleteTopics),
-    /// Delete topics, but keep them restorable for the configured period, which starts at the given time.
+    /// Delete topics, but keep them restorable for the configured period, which starts at the given
+    /// time.
     DeleteAndKeepTopics(DeleteTopics, WallMillis),
-    /// Restore or purge deleted topics that are still restorable, or record the outcome of a transaction that wrote to such a topic.
+    /// Restore or purge deleted topics that are still restorable, or record the outcome of a
+    /// transaction that wrote to such a topic.
     AlterKeptTopics(AlterKeptTopics),
     /// Add partitions to topics.
     CreatePartitions(CreatePartitions),
@@ -72,13 +76,15 @@ pub enum Command {
     AlterPartition(AlterPartition),
     /// Record which directories hold a broker's replicas.
     AssignReplicas(AssignReplicas),
-    /// Record which of a broker's data directories are full, and which are cordoned (closed to new replicas).
+    /// Record which of a broker's data directories are full, and which are cordoned (closed to new
+    /// replicas).
     ReportDirectories(ReportDirectories),
     /// Process a broker's heartbeat.
     Heartbeat(Heartbeat),
     /// Elect leaders.
     ElectLeaders(ElectLeaders),
-    /// Run unclean elections in leaderless partitions, based on the replicas' descriptions of their logs.
+    /// Run unclean elections in leaderless partitions, based on the replicas' descriptions of their
+    /// logs.
     RecoverPartitions(RecoverPartitions),
     /// Elect the replica that an operator names.
     ElectReplica(ElectReplica),
@@ -101,8 +107,9 @@ pub enum Command {
     AlterCredentials(AlterCredentials),
     /// Set or remove client quotas.
     AlterQuotas(AlterQuotas),
-    /// Elect preferred leaders and start automatic reassignments, for example to empty a broker that is being decommissioned. Replicas are
-    /// also spread evenly over the brokers, but only if the log sizes are given. The controller issues this command itself.
+    /// Elect preferred leaders and start automatic reassignments, for example to empty a broker
+    /// that is being decommissioned. Replicas are also spread evenly over the brokers, but only if
+    /// the log sizes are given. The controller issues this command itself.
     Balance(Option<LogSizes>),
     /// Give a broker a block of producer ids.
     AllocateProducerIds {
@@ -113,14 +120,17 @@ pub enum Command {
     },
     /// Act on the result of a health check that the nodes run on each other.
     Checkup(Checkup),
-    /// Give a broker back the leadership of the partitions for which it is the preferred leader. The controller issues this command itself.
+    /// Give a broker back the leadership of the partitions for which it is the preferred leader.
+    /// The controller issues this command itself.
     ReturnLeaders(BrokerId),
-    /// Remove the replication throttles of reassignments that have ended. The controller issues this command itself.
+    /// Remove the replication throttles of reassignments that have ended. The controller issues
+    /// this command itself.
     EndThrottles,
 }
 
 impl Command {
-    /// Whether this command takes priority over admin requests, because the cluster's availability depends on it.
+    /// Whether this command takes priority over admin requests, because the cluster's availability
+    /// depends on it.
     pub const fn is_urgent(&self) -> bool {
         match self {
             Self::RegisterBroker(_)
@@ -156,8 +166,8 @@ impl Command {
     }
 }
 
-/// The result of a command. If a variant holds a list, the list has one result for each item of the command, in the same order.
-/// The exception is `ElectLeaders`.
+/// The result of a command. If a variant holds a list, the list has one result for each item of the
+/// command, in the same order. The exception is `ElectLeaders`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     /// The result of [`Command::CreateTopics`].
@@ -184,7 +194,8 @@ pub enum Outcome {
     Heartbeat(Result<HeartbeatAnswer, ChangeBrokerError>),
     /// The result of [`Command::ElectLeaders`].
     ElectLeaders(Vec<TopicElections>),
-    /// The result of [`Command::RecoverPartitions`]. The caller reads the metadata to learn which partitions got a leader.
+    /// The result of [`Command::RecoverPartitions`]. The caller reads the metadata to learn which
+    /// partitions got a leader.
     RecoverPartitions,
     /// The result of [`Command::ElectReplica`]: the new leader epoch.
     ElectReplica(Result<LeaderEpoch, ElectReplicaError>),
@@ -192,7 +203,8 @@ pub enum Outcome {
     AlterReassignments(Vec<Result<(), ReassignError>>),
     /// The result of [`Command::UpdateFeatures`].
     UpdateFeatures(Result<(), FeatureError>),
-    /// The result of [`Command::AlterNodes`], with the reserved node id if the command requested one.
+    /// The result of [`Command::AlterNodes`], with the reserved node id if the command requested
+    /// one.
     AlterNodes(Result<Option<BrokerId>, NodeError>),
     /// The result of [`Command::UpdateMirror`].
     UpdateMirror(Result<(), MirrorError>),
@@ -206,7 +218,8 @@ pub enum Outcome {
     AlterCredentials(Vec<Result<(), SecurityError>>),
     /// The result of [`Command::AlterQuotas`].
     AlterQuotas(Result<(), SecurityError>),
-    /// The result of [`Command::Balance`], [`Command::ReturnLeaders`] and [`Command::EndThrottles`].
+    /// The result of [`Command::Balance`], [`Command::ReturnLeaders`] and
+    /// [`Command::EndThrottles`].
     Balance,
     /// The result of [`Command::AllocateProducerIds`].
     AllocateProducerIds(Result<ProducerIdBlock, AllocateError>),
@@ -232,7 +245,8 @@ pub struct NewTopic {
     pub partitions: i32,
     /// The replication factor, or -1 for the default.
     pub replication_factor: i16,
-    /// The client's manual replica assignment for each partition. If the list is empty, the controller places the replicas.
+    /// The client's manual replica assignment for each partition. If the list is empty, the
+    /// controller places the replicas.
     pub assignments: Vec<Assignment>,
     /// The config overrides. `None` stands for a null value in the request.
     pub configs: Vec<(String, Option<String>)>,
@@ -375,7 +389,8 @@ pub enum AssignmentError {
         /// The broker.
         broker: i32,
     },
-    /// All of the broker's data directories are listed in `cordoned.log.dirs`, so the broker takes no new replicas.
+    /// All of the broker's data directories are listed in `cordoned.log.dirs`, so the broker takes
+    /// no new replicas.
     #[error(
         "Broker {broker} takes no new replicas, because all its log directories are cordoned: \
          choose another broker, or change its cordoned.log.dirs."
@@ -424,7 +439,8 @@ pub enum PlacementError {
     /// No broker can lead a new partition, for example because all are fenced.
     #[error("All brokers are currently fenced.")]
     NobodyActive,
-    /// Too few usable brokers remain after excluding the brokers that have all their data directories in `cordoned.log.dirs`.
+    /// Too few usable brokers remain after excluding the brokers that have all their data
+    /// directories in `cordoned.log.dirs`.
     #[error(
         "The target replication factor of {wanted} cannot be reached because {cordoned} broker(s) \
          have all their log directories cordoned: add a broker, or change cordoned.log.dirs."
@@ -442,7 +458,8 @@ pub enum PlacementError {
     TooFewBrokers {
         /// The requested replication factor.
         wanted: usize,
-        /// The number of registered brokers that are neither shutting down nor being decommissioned.
+        /// The number of registered brokers that are neither shutting down nor being
+        /// decommissioned.
         registered: usize,
     },
 }
@@ -520,7 +537,8 @@ pub struct MorePartitions {
     pub topic: String,
     /// The requested total number of partitions.
     pub total: i32,
-    /// The broker ids of each new partition's replicas. With `None`, the controller places the replicas.
+    /// The broker ids of each new partition's replicas. With `None`, the controller places the
+    /// replicas.
     pub assignments: Option<Vec<Vec<i32>>>,
 }
 
@@ -551,7 +569,8 @@ pub enum CreatePartitionsError {
         /// The requested number of partitions.
         total: i32,
     },
-    /// The topic is mirrored or is being restored from a backup, so its source determines the number of partitions.
+    /// The topic is mirrored or is being restored from a backup, so its source determines the
+    /// number of partitions.
     #[error(transparent)]
     Mirrored(#[from] Mirrored),
     /// The topic is internal, and its partition count determines where each key is stored.
@@ -571,8 +590,8 @@ pub enum CreatePartitionsError {
     /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
-    /// The topic would exceed the maximum number of partitions. The limit exists because restoring a deleted topic must fit into one
-    /// metadata operation.
+    /// The topic would exceed the maximum number of partitions. The limit exists because restoring
+    /// a deleted topic must fit into one metadata operation.
     #[error("A topic can have at most {max} partitions. Ask for fewer, or use several topics.")]
     TooMany {
         /// The most partitions that a topic can have.
@@ -628,7 +647,8 @@ pub enum NamedResource {
 pub enum ConfigChange {
     /// Changes only the listed keys.
     Incremental(Vec<(String, ConfigOp)>),
-    /// Replaces the resource's configs. A few keys that ottla sets itself are kept if the request omits them. Null values are refused.
+    /// Replaces the resource's configs. A few keys that ottla sets itself are kept if the request
+    /// omits them. Null values are refused.
     Replace(Vec<(String, Option<String>)>),
 }
 
@@ -800,7 +820,8 @@ pub enum AlterConfigsError {
     /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
-    /// The cluster is read-only, so it refuses changes to the topic settings that are mirrored between clusters.
+    /// The cluster is read-only, so it refuses changes to the topic settings that are mirrored
+    /// between clusters.
     #[error(transparent)]
     ReadOnlyCluster(ottla_metadata::mirror::ReadOnly),
 }
@@ -812,8 +833,9 @@ pub struct RegisterBroker {
     pub broker: BrokerId,
     /// Identifies this run of the broker's process.
     pub incarnation: Incarnation,
-    /// The broker epoch that the broker saved at its last clean shutdown. If it equals the epoch of the broker's last registration, that
-    /// run ended cleanly. So the broker's remaining data directories have lost no acknowledged records.
+    /// The broker epoch that the broker saved at its last clean shutdown. If it equals the epoch of
+    /// the broker's last registration, that run ended cleanly. So the broker's remaining data
+    /// directories have lost no acknowledged records.
     pub previous_epoch: Option<BrokerEpoch>,
     /// The address of each of the broker's listeners.
     pub endpoints: Vec<EndpointRecord>,

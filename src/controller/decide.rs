@@ -1,10 +1,15 @@
-//! Turns commands into metadata records, using pure functions of the image, the command and a random number generator.
+//! Turns commands into metadata records, using pure functions of the image, the command and a
+//! random number generator.
 //!
-//! *Deciding* a command means validating it and computing its records and its outcome. The controller's driver then commits the records.
+//! *Deciding* a command means validating it and computing its records and its outcome. The
+//! controller's driver then commits the records.
 //!
-//! - A decision's records must apply without error to the image that they were computed from. The driver checks this, and tests rely on it.
-//! - Admin operations such as creating topics are refused if they exceed [`Settings::operation_records_max`] records.
-//! - Work that cannot be refused, such as fencing a broker, is split into *steps* instead. See [`Decision::is_last`].
+//! - A decision's records must apply without error to the image that they were computed from. The
+//!   driver checks this, and tests rely on it.
+//! - Admin operations such as creating topics are refused if they exceed
+//!   [`Settings::operation_records_max`] records.
+//! - Work that cannot be refused, such as fencing a broker, is split into *steps* instead. See
+//!   [`Decision::is_last`].
 
 mod brokers;
 mod checkups;
@@ -56,12 +61,14 @@ pub use kept::expired as expired_deletions;
 pub use spread::{check_leaving, spreads_replicas};
 pub use topics::check_name;
 
-/// The limit on the metadata records of one admin operation, such as creating topics. It bounds a request's memory use, but still allows
-/// a topic with 100 000 partitions.
+/// The limit on the metadata records of one admin operation, such as creating topics. It bounds a
+/// request's memory use, but still allows a topic with 100 000 partitions.
 pub const OPERATION_RECORDS_MAX: usize = 1 << 17;
-/// A large operation, such as fencing a broker, is committed in several steps. A step ends once it has this many metadata records.
+/// A large operation, such as fencing a broker, is committed in several steps. A step ends once it
+/// has this many metadata records.
 pub(crate) const RECORDS_PER_STEP_MAX: usize = 4_096;
-/// How long a broker must be healthy and in sync before it is elected again as a preferred leader. See [`Settings::return_delay`].
+/// How long a broker must be healthy and in sync before it is elected again as a preferred leader.
+/// See [`Settings::return_delay`].
 const PREFERRED_ELECTION_DELAY: Duration = Duration::from_secs(30);
 
 /// The settings from this node's configuration that the controller uses to process commands.
@@ -69,10 +76,12 @@ const PREFERRED_ELECTION_DELAY: Duration = Duration::from_secs(30);
 pub struct Settings {
     /// `num.partitions`.
     pub partitions_default: i32,
-    /// `default.replication.factor`. With `None`, the factor is the number of brokers, but at most 3.
+    /// `default.replication.factor`. With `None`, the factor is the number of brokers, but at
+    /// most 3.
     pub replication_factor_default: Option<i16>,
-    /// The number of nodes in the initial quorum. They count towards the default replication factor even before they register. Otherwise
-    /// the first node to start would create topics with a single replica, including `__consumer_offsets`.
+    /// The number of nodes in the initial quorum. They count towards the default replication factor
+    /// even before they register. Otherwise the first node to start would create topics with a
+    /// single replica, including `__consumer_offsets`.
     pub founder_count: usize,
     /// `delete.topic.enable`.
     pub delete_topics: bool,
@@ -86,14 +95,16 @@ pub struct Settings {
     pub rebalances_leaders: bool,
     /// `leader.imbalance.check.interval.seconds`.
     pub balance_interval: Duration,
-    /// How long a broker must be healthy and in sync before it again leads the partitions for which it is the preferred leader.
-    /// With `None`, the broker has to wait for the periodic leader balancing or a manual election.
+    /// How long a broker must be healthy and in sync before it again leads the partitions for which
+    /// it is the preferred leader. With `None`, the broker has to wait for the periodic leader
+    /// balancing or a manual election.
     pub return_delay: Option<Duration>,
     /// The broker's consumer group settings, which limit the values of per-group configs.
     pub consumer_groups: ConsumerGroupConfig,
     /// The broker's share group settings, which limit the values of per-group configs.
     pub share_groups: ShareGroupConfig,
-    /// The node's static configuration. It supplies the value of a topic config that has no dynamic override.
+    /// The node's static configuration. It supplies the value of a topic config that has no dynamic
+    /// override.
     pub fixed: StaticConfig,
 }
 
@@ -120,8 +131,9 @@ impl Settings {
         }
     }
 
-    /// The sources of a topic's configs: topic overrides, cluster-wide defaults and the static configuration. Per-broker overrides are
-    /// ignored. Callers look up single keys in the result, because resolving the whole configuration would be too slow.
+    /// The sources of a topic's configs: topic overrides, cluster-wide defaults and the static
+    /// configuration. Per-broker overrides are ignored. Callers look up single keys in the result,
+    /// because resolving the whole configuration would be too slow.
     fn topic_config_layers<'a>(
         &'a self,
         image: &'a MetadataImage,
@@ -158,7 +170,8 @@ impl Settings {
         let layers = self.topic_config_layers(image, topic);
         let all_have = |key: &TopicKey, wanted: &str| {
             let (value, source) = layers.topic_value(key);
-            // A broker's default can differ from the controller's, for example halfway through a rolling restart.
+            // A broker's default can differ from the controller's, for example halfway through a
+            // rolling restart.
             let brokers_agree = || {
                 let defaults = key.synonyms.iter();
                 defaults
@@ -167,7 +180,8 @@ impl Settings {
             };
             value.as_deref() == Some(wanted) && (source == ConfigSource::Topic || brokers_agree())
         };
-        // Releases older than `Feature::WriteAheadLog` acknowledge before the sync, even with `flush.messages=1`.
+        // Releases older than `Feature::WriteAheadLog` acknowledge before the sync, even with
+        // `flush.messages=1`.
         let flushes_each =
             image.supports(Feature::WriteAheadLog) && all_have(topic_keys::FLUSH_MESSAGES, "1");
         flushes_each || all_have(topic_keys::FLUSH_ON_ACK, "true")
@@ -189,8 +203,9 @@ pub struct Decision<T> {
     pub records: Vec<Record>,
     /// The response to send once the records are applied.
     pub outcome: T,
-    /// Whether the command is complete. If not, the controller commits these records and processes the same command again, on the updated
-    /// image. Only the final outcome is returned to the caller.
+    /// Whether the command is complete. If not, the controller commits these records and processes
+    /// the same command again, on the updated image. Only the final outcome is returned to the
+    /// caller.
     pub is_last: bool,
 }
 
@@ -318,7 +333,8 @@ pub fn decide(
     }
 }
 
-/// The metadata records that a new cluster writes first. The list is empty once any entry of the metadata log has been applied.
+/// The metadata records that a new cluster writes first. The list is empty once any entry of the
+/// metadata log has been applied.
 pub fn first_records(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
     if image.version() > ImageVersion::default() {
         return Vec::new();

@@ -1,14 +1,18 @@
 //! The controller's main loop, which runs on the quorum's thread.
 //!
-//! The driver takes a *group* of queued commands, and *decides* each one: it computes the command's outcome and metadata records. Each
-//! command sees the applied image plus the earlier records of its group. The driver proposes the records as one Raft entry of up to about
-//! [`GROUP_SIZE_MAX`] bytes. A larger command forms its own group, which can span several entries. Only one group is in flight at a time.
+//! The driver takes a *group* of queued commands, and *decides* each one: it computes the command's
+//! outcome and metadata records. Each command sees the applied image plus the earlier records of
+//! its group. The driver proposes the records as one Raft entry of up to about [`GROUP_SIZE_MAX`]
+//! bytes. A larger command forms its own group, which can span several entries. Only one group is
+//! in flight at a time.
 //!
 //! - A broker change that takes several steps is finished before any other command is decided.
-//! - In each term, the driver first confirms its leadership and applies every earlier commit (a *barrier*). Only then does it decide.
-//! - Between groups, it fences the brokers whose sessions have expired. It does so one at a time, using ordinary commands.
-//! - A command is answered with its outcome only after its records were applied. If the leadership ends before the result of its entry is
-//!   known, the answer is "outcome unknown".
+//! - In each term, the driver first confirms its leadership and applies every earlier commit (a
+//!   *barrier*). Only then does it decide.
+//! - Between groups, it fences the brokers whose sessions have expired. It does so one at a time,
+//!   using ordinary commands.
+//! - A command is answered with its outcome only after its records were applied. If the leadership
+//!   ends before the result of its entry is known, the answer is "outcome unknown".
 
 mod consequences;
 mod entries;
@@ -44,13 +48,15 @@ use group::{DecidedGroup, Group};
 use large::{may_involve_many_partitions, run_blocking};
 use watch::FailureDetector;
 
-/// The controller commits the records of several commands together, up to this estimated size in bytes. A single command may exceed it.
+/// The controller commits the records of several commands together, up to this estimated size in
+/// bytes. A single command may exceed it.
 pub const GROUP_SIZE_MAX: usize = 1 << 20;
-/// The size limit of a Raft entry without [`Feature::LargeEntries`]. It is low because older releases must replicate an entry within one
-/// heartbeat interval.
+/// The size limit of a Raft entry without [`Feature::LargeEntries`]. It is low because older
+/// releases must replicate an entry within one heartbeat interval.
 pub(crate) const LEGACY_ENTRY_SIZE_MAX: usize = GROUP_SIZE_MAX + (64 << 10);
-/// How many times the driver tries to commit the same commands. A retry is needed if the metadata image changes after the commands'
-/// records were computed from it, but before those records are applied.
+/// How many times the driver tries to commit the same commands. A retry is needed if the metadata
+/// image changes after the commands' records were computed from it, but before those records are
+/// applied.
 const COMMIT_ATTEMPTS_MAX: usize = 3;
 const ACTIVATION_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
@@ -65,25 +71,28 @@ pub struct Driver<Q, P> {
     failure_detector: FailureDetector<P>,
     /// The requests that were taken from the channels and wait to be decided, in processing order.
     waiting: VecDeque<Request>,
-    /// A high-priority command, such as fencing a broker, that has steps remaining. Its next step runs before any other command.
-    /// Otherwise, two brokers that are being fenced at once could pass the same leaderships back and forth forever, because a broker can
-    /// still be elected until its fencing is complete.
+    /// A high-priority command, such as fencing a broker, that has steps remaining. Its next step
+    /// runs before any other command. Otherwise, two brokers that are being fenced at once could
+    /// pass the same leaderships back and forth forever, because a broker can still be elected
+    /// until its fencing is complete.
     unfinished: Option<Request>,
-    /// The term in which this node became the active controller, by confirming its leadership and applying all earlier commits. `None` if
-    /// `ensure_active_controller` still has to do that.
+    /// The term in which this node became the active controller, by confirming its leadership and
+    /// applying all earlier commits. `None` if `ensure_active_controller` still has to do that.
     active_term: Option<u64>,
     /// The term in which the brokers' sessions were last initialised.
     sessions_term: Option<u64>,
-    /// When to check next for expired broker sessions. The check may find none, because a heartbeat extends a session without updating
-    /// this time.
+    /// When to check next for expired broker sessions. The check may find none, because a heartbeat
+    /// extends a session without updating this time.
     next_expiry_check_at: MonoMillis,
     /// The version of the image with which the sessions were last updated.
     observed_version: Option<ImageVersion>,
     /// The time of the next balancing check.
     next_balance_at: MonoMillis,
-    /// The image version and log sizes that the last balancing used. The driver skips balancing while both are unchanged.
+    /// The image version and log sizes that the last balancing used. The driver skips balancing
+    /// while both are unchanged.
     last_balance_inputs: Option<(ImageVersion, Option<LogSizes>)>,
-    /// The last logged reason why replicas cannot be moved off brokers that are being decommissioned.
+    /// The last logged reason why replicas cannot be moved off brokers that are being
+    /// decommissioned.
     decommission_error: Option<String>,
     delayed_commands: DelayedCommandTimers,
     counters: Arc<Counters>,
@@ -148,7 +157,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 if error == ControllerError::Stopping {
                     return;
                 }
-                // Pause before the retry, because the cause of the failure is unlikely to disappear immediately.
+                // Pause before the retry, because the cause of the failure is unlikely to disappear
+                // immediately.
                 tokio::time::sleep(ACTIVATION_RETRY_PAUSE).await;
                 continue;
             }
@@ -168,7 +178,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Ensures that this node leads the quorum and has applied every earlier commit. In a new cluster, it also writes the initial configs.
+    /// Ensures that this node leads the quorum and has applied every earlier commit. In a new
+    /// cluster, it also writes the initial configs.
     async fn ensure_active_controller(&mut self) -> Result<(), ControllerError> {
         let leader = self.quorum.leader();
         if leader.node != Some(self.node) {
@@ -185,8 +196,9 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         let records = first_records(&self.settings, &image);
         self.propose_records(&image, records).await?;
         self.active_term = Some(leader.term);
-        // If this node was already the active controller in this term, keep the broker sessions. They are still accurate, because no other
-        // controller can have received heartbeats in the same term.
+        // If this node was already the active controller in this term, keep the broker sessions.
+        // They are still accurate, because no other controller can have received heartbeats in the
+        // same term.
         if self.sessions_term.replace(leader.term) != Some(leader.term) {
             self.on_new_term();
         }
@@ -224,16 +236,19 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 Ok(Applied::Done(_)) => {
                     return self.on_commands_applied(&image, taken, group).await;
                 }
-                // The metadata changed after these commands were decided, so their entry was rejected. Decide them again on the new image.
+                // The metadata changed after these commands were decided, so their entry was
+                // rejected. Decide them again on the new image.
                 Ok(Applied::Stale) => self.requeue_at_front(taken),
                 Ok(Applied::Invalid) => return fail_requests(taken, ControllerError::Internal),
                 Err(ControllerError::TooLarge { .. }) if taken.len() > 1 => {
-                    // The commands' records together are too large for one log entry, but those of each single command may fit.
+                    // The commands' records together are too large for one log entry, but those of
+                    // each single command may fit.
                     return self.process_commands_one_by_one(taken).await;
                 }
                 Err(error) => {
-                    // The error may mean that this node has lost the leadership, so clear `active_term` to have the leadership confirmed
-                    // again. That is unnecessary if the disk is full or the entry is too large.
+                    // The error may mean that this node has lost the leadership, so clear
+                    // `active_term` to have the leadership confirmed again. That is unnecessary if
+                    // the disk is full or the entry is too large.
                     let is_disk_full = error == ControllerError::DiskFull;
                     let is_too_large = matches!(error, ControllerError::TooLarge { .. });
                     if !is_disk_full && !is_too_large {
@@ -246,7 +261,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.fail_all_requests(ControllerError::NotController { leader: None });
     }
 
-    /// Commits each command separately, because their records together were too large for one Raft entry.
+    /// Commits each command separately, because their records together were too large for one Raft
+    /// entry.
     async fn process_commands_one_by_one(&mut self, requests: Vec<Request>) {
         let mut requests = requests.into_iter();
         while self.unfinished.is_none()
@@ -265,8 +281,9 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.requeue_at_front(requests.collect());
     }
 
-    /// Decides commands from the front of `requests` until their records fill one Raft entry. `requests` is handed back unchanged. It is
-    /// passed by value because expensive commands are decided on another thread.
+    /// Decides commands from the front of `requests` until their records fill one Raft entry.
+    /// `requests` is handed back unchanged. It is passed by value because expensive commands are
+    /// decided on another thread.
     async fn decide_command_group(
         &self,
         image: &Arc<MetadataImage>,
@@ -292,7 +309,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         .await
     }
 
-    /// Runs after the records of `requests` were applied to `image`. Logs the effects, updates timers, and answers the finished commands.
+    /// Runs after the records of `requests` were applied to `image`. Logs the effects, updates
+    /// timers, and answers the finished commands.
     async fn on_commands_applied(
         &mut self,
         image: &Arc<MetadataImage>,
@@ -320,7 +338,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Commits the records of a group of commands, and waits until they are applied. Only then may the commands be answered.
+    /// Commits the records of a group of commands, and waits until they are applied. Only then may
+    /// the commands be answered.
     async fn commit_command_group(
         &self,
         image: &MetadataImage,
@@ -354,7 +373,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 .await;
             match applied {
                 Ok(Applied::Done(version)) => reached = version,
-                // The very first entry failed, so no part of the operation has been applied before it. Return that entry's result.
+                // The very first entry failed, so no part of the operation has been applied before
+                // it. Return that entry's result.
                 applied if reached == image.version() => return applied,
                 _ => return Err(ControllerError::OutcomeUnknown),
             }
@@ -401,11 +421,12 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         for (request, decision) in requests.into_iter().zip(decisions) {
             match decision {
                 group::Decided::Last(outcome) => {
-                    // Sending fails only if the caller has stopped waiting, so the error is ignored.
+                    // Sending fails only if the caller has stopped waiting, so the error is
+                    // ignored.
                     let _ = request.answer.send(outcome);
                 }
-                // The command needs further commits. That can be true only of the last command in `requests`, so `unfinished` never has
-                // to hold more than one request.
+                // The command needs further commits. That can be true only of the last command in
+                // `requests`, so `unfinished` never has to hold more than one request.
                 group::Decided::Step if request.command.is_urgent() => {
                     self.unfinished = Some(request);
                 }

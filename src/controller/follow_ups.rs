@@ -1,5 +1,5 @@
-//! Schedules two delayed commands: moving leaderships back to preferred replicas, and removing the throttles of finished reassignments.
-//! Pure: it uses no I/O and no clock.
+//! Schedules two delayed commands: moving leaderships back to preferred replicas, and removing the
+//! throttles of finished reassignments. Pure: it uses no I/O and no clock.
 //!
 //! The timers exist only in the controller's memory, so they restart after a controller failover.
 
@@ -14,12 +14,12 @@ use ottla_storage::time::MonoMillis;
 use crate::decide::throttles::sets_throttle_control_key_to;
 use crate::{Command, Settings};
 
-/// The delay before the controller removes unneeded replication throttles. A client sets a throttle first, and needs this time to start
-/// the reassignment that uses it.
+/// The delay before the controller removes unneeded replication throttles. A client sets a throttle
+/// first, and needs this time to start the reassignment that uses it.
 const THROTTLE_REMOVAL_DELAY: Duration = Duration::from_secs(5);
 
-/// When two kinds of delayed command are due: `ReturnLeaders`, which moves leaderships back to the preferred replicas, and
-/// `EndThrottles`, which removes the throttles of finished reassignments.
+/// When two kinds of delayed command are due: `ReturnLeaders`, which moves leaderships back to the
+/// preferred replicas, and `EndThrottles`, which removes the throttles of finished reassignments.
 #[derive(Debug, Default)]
 pub(crate) struct DelayedCommandTimers {
     return_leaders_at: BTreeMap<BrokerId, MonoMillis>,
@@ -50,8 +50,9 @@ impl DelayedCommandTimers {
         }
     }
 
-    /// If `command` sets a throttle for a reassignment, postpones the next removal of unneeded throttles. The reassignment may not have
-    /// started yet, and its new throttle could otherwise be removed as unneeded.
+    /// If `command` sets a throttle for a reassignment, postpones the next removal of unneeded
+    /// throttles. The reassignment may not have started yet, and its new throttle could otherwise
+    /// be removed as unneeded.
     pub(crate) fn postpone_throttle_removal(
         &mut self,
         now: MonoMillis,
@@ -78,7 +79,8 @@ impl DelayedCommandTimers {
         deadlines.min().unwrap_or(MonoMillis::MAX)
     }
 
-    /// Returns the commands that are due, and clears their timers. If a command is needed again, `update_timers` restarts its timer.
+    /// Returns the commands that are due, and clears their timers. If a command is needed again,
+    /// `update_timers` restarts its timer.
     pub(crate) fn take_due_commands(&mut self, now: MonoMillis) -> Vec<Command> {
         let brokers = self.return_leaders_at.extract_if(.., |_, at| *at <= now);
         let mut due: Vec<_> = brokers.map(|(id, _)| Command::ReturnLeaders(id)).collect();
@@ -89,7 +91,8 @@ impl DelayedCommandTimers {
     }
 }
 
-/// Whether `broker` is the preferred leader of partitions that it does not lead, and is ready to lead them again.
+/// Whether `broker` is the preferred leader of partitions that it does not lead, and is ready to
+/// lead them again.
 fn should_regain_preferred_leaderships(image: &MetadataImage, broker: &BrokerImage) -> bool {
     let load = image.topics().load(broker.id);
     load.displaced > 0

@@ -18,19 +18,22 @@ use crate::command::{
 };
 use crate::{Command, Outcome};
 
-/// The capacity of each of the controller's queues. A full command queue applies backpressure to the connections that send commands.
+/// The capacity of each of the controller's queues. A full command queue applies backpressure to
+/// the connections that send commands.
 pub(super) const REQUEST_QUEUE_CAPACITY: usize = 1_024;
 
 /// Why the controller could not return an outcome for a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ControllerError {
-    /// This node isn't the controller, or could not confirm that it is. The command was not completed.
+    /// This node isn't the controller, or could not confirm that it is. The command was not
+    /// completed.
     #[error("this node is not the controller")]
     NotController {
         /// The current controller, if known.
         leader: Option<BrokerId>,
     },
-    /// The command may take effect fully, partly or not at all, for example because the leadership ended before the commit.
+    /// The command may take effect fully, partly or not at all, for example because the leadership
+    /// ended before the commit.
     #[error("the controller changed before the outcome was known")]
     OutcomeUnknown,
     /// The command's records exceed the size limit for an entry of the quorum's log.
@@ -48,7 +51,8 @@ pub enum ControllerError {
     /// The disk of the quorum's log is full, so the command was not completed.
     #[error("the disk of the metadata log is full")]
     DiskFull,
-    /// The controller has hit a bug. For example, the command's records could not be encoded or applied to the image.
+    /// The controller has hit a bug. For example, the command's records could not be encoded or
+    /// applied to the image.
     #[error(
         "the controller made a decision that does not apply to the metadata: please report this as a bug"
     )]
@@ -110,7 +114,8 @@ pub struct ControllerHandle {
     bulk: mpsc::Sender<Request>,
 }
 
-/// Creates the controller's queues. Returns the handle that sends commands, and the receivers for the driver.
+/// Creates the controller's queues. Returns the handle that sends commands, and the receivers for
+/// the driver.
 pub fn queues() -> (ControllerHandle, Requests) {
     let (urgent, urgent_requests) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
     let (bulk, bulk_requests) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
@@ -129,16 +134,19 @@ pub fn queues() -> (ControllerHandle, Requests) {
 }
 
 impl ControllerHandle {
-    /// Reports that a broker's connection has closed, so its process may have died. This never blocks. If the queue is full, the report is
-    /// dropped, and the session timeout detects a dead broker instead.
+    /// Reports that a broker's connection has closed, so its process may have died. This never
+    /// blocks. If the queue is full, the report is dropped, and the session timeout detects a dead
+    /// broker instead.
     pub fn suspect(&self, broker: BrokerId, epoch: BrokerEpoch) {
         let _ = self.suspects.try_send(SuspectedBroker { broker, epoch });
     }
 
-    /// Submits a command and waits for its outcome. When this returns `Ok`, the node's metadata image already reflects the command.
+    /// Submits a command and waits for its outcome. When this returns `Ok`, the node's metadata
+    /// image already reflects the command.
     ///
     /// # Errors
-    /// Fails if the controller could not return an outcome. The command may still take effect, in particular after `OutcomeUnknown`.
+    /// Fails if the controller could not return an outcome. The command may still take effect, in
+    /// particular after `OutcomeUnknown`.
     pub async fn submit(&self, command: Command) -> Result<Outcome, ControllerError> {
         // Fencing, registrations and ISR changes take priority over admin requests.
         let queue = if command.is_urgent() {
@@ -152,7 +160,8 @@ impl ControllerHandle {
             .send(request)
             .await
             .map_err(|_| ControllerError::Stopping)?;
-        // The driver drops a request without an answer when the node shuts down. The command may have been committed by then.
+        // The driver drops a request without an answer when the node shuts down. The command may
+        // have been committed by then.
         outcome
             .await
             .unwrap_or(Err(ControllerError::OutcomeUnknown))
@@ -178,7 +187,8 @@ macro_rules! typed {
 }
 
 typed! {
-    /// Changes the metadata about nodes, such as their roles and voting status, or sets a new cluster's first feature level.
+    /// Changes the metadata about nodes, such as their roles and voting status, or sets a new
+    /// cluster's first feature level.
     alter_nodes, AlterNodes(AlterNodes) -> Result<Option<BrokerId>, NodeError>
 }
 typed! {
@@ -198,7 +208,8 @@ typed! {
     delete_topics, DeleteTopics(DeleteTopics) -> Vec<Result<DeletedTopic, DeleteTopicError>>
 }
 typed! {
-    /// Restores or purges deleted topics whose data is still kept, or records the outcome of a transaction that wrote to such a topic.
+    /// Restores or purges deleted topics whose data is still kept, or records the outcome of a
+    /// transaction that wrote to such a topic.
     alter_kept_topics, AlterKeptTopics(AlterKeptTopics) -> Result<(), KeptTopicError>
 }
 typed! {
@@ -243,7 +254,8 @@ typed! {
     alter_quotas, AlterQuotas(AlterQuotas) -> Result<(), SecurityError>
 }
 typed! {
-    /// Registers a broker's process. A new process stays fenced until a heartbeat or [`ControllerHandle::change_broker`] unfences it.
+    /// Registers a broker's process. A new process stays fenced until a heartbeat or
+    /// [`ControllerHandle::change_broker`] unfences it.
     register_broker, RegisterBroker(RegisterBroker) -> Result<BrokerEpoch, RegisterError>
 }
 typed! {
@@ -269,7 +281,8 @@ typed! {
 }
 
 impl ControllerHandle {
-    /// Deletes topics. If the cluster keeps deleted topics, non-internal topics stay restorable for the configured period after `now`.
+    /// Deletes topics. If the cluster keeps deleted topics, non-internal topics stay restorable for
+    /// the configured period after `now`.
     ///
     /// # Errors
     /// See [`ControllerHandle::submit`].

@@ -1,8 +1,9 @@
-//! Tracks leaderless partitions and collects reports on their replicas' logs, so that the most complete replica can be elected. Pure: it
-//! uses no I/O and no clock.
+//! Tracks leaderless partitions and collects reports on their replicas' logs, so that the most
+//! complete replica can be elected. Pure: it uses no I/O and no clock.
 //!
-//! The caller sends the requests to the brokers, passes in their reports, and submits the resulting election command. The metadata is
-//! scanned in full only once. After that, the cost depends on the metadata changes and on the number of leaderless partitions.
+//! The caller sends the requests to the brokers, passes in their reports, and submits the resulting
+//! election command. The metadata is scanned in full only once. After that, the cost depends on the
+//! metadata changes and on the number of leaderless partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,16 +24,18 @@ use crate::decide::recovery::{
 /// A partition, by its topic and index.
 pub type PartitionKey = (TopicId, PartitionIndex);
 
-/// The maximum number of partitions in one request for log reports or one election command. It is half the limit on metadata records,
-/// because each election produces up to two records.
+/// The maximum number of partitions in one request for log reports or one election command. It is
+/// half the limit on metadata records, because each election produces up to two records.
 const PARTITIONS_PER_REQUEST_MAX: usize = RECORDS_PER_STEP_MAX / 2;
 
-/// Tracks leaderless partitions, and collects reports on their replicas' logs in order to elect the most complete replica.
+/// Tracks leaderless partitions, and collects reports on their replicas' logs in order to elect the
+/// most complete replica.
 #[derive(Debug, Default)]
 pub struct Inquiry {
     image: Option<Arc<MetadataImage>>,
-    /// The partitions for which an operator has requested an unclean election. `None` means automatic recovery: any partition may be
-    /// recovered, according to its topic's recovery settings.
+    /// The partitions for which an operator has requested an unclean election. `None` means
+    /// automatic recovery: any partition may be recovered, according to its topic's recovery
+    /// settings.
     chosen: Option<BTreeSet<PartitionKey>>,
     leaderless: BTreeMap<PartitionKey, LeaderlessPartition>,
 }
@@ -42,13 +45,14 @@ struct LeaderlessPartition {
     partition: Arc<PartitionImage>,
     policy: UncleanRecoveryPolicy,
     reports: Vec<LogReport>,
-    /// When the first replica reported its log. The wait for the other replicas is measured from this time. If all stored reports become
-    /// outdated, the next report resets it.
+    /// When the first replica reported its log. The wait for the other replicas is measured from
+    /// this time. If all stored reports become outdated, the next report resets it.
     since: MonoMillis,
 }
 
 impl Inquiry {
-    /// Creates an `Inquiry` that is limited to `partitions`, for which an operator has requested unclean elections.
+    /// Creates an `Inquiry` that is limited to `partitions`, for which an operator has requested
+    /// unclean elections.
     pub fn chosen(partitions: BTreeSet<PartitionKey>) -> Self {
         Self {
             chosen: Some(partitions),
@@ -56,7 +60,8 @@ impl Inquiry {
         }
     }
 
-    /// Whether there is no leaderless partition for which replicas' log reports are being collected.
+    /// Whether there is no leaderless partition for which replicas' log reports are being
+    /// collected.
     pub fn is_empty(&self) -> bool {
         self.leaderless.is_empty()
     }
@@ -66,8 +71,9 @@ impl Inquiry {
         self.leaderless.len()
     }
 
-    /// Updates the set of leaderless partitions from the latest image. Partitions with only one replica are not tracked. Nothing is tracked
-    /// if the feature level is too low for `Feature::Repair`.
+    /// Updates the set of leaderless partitions from the latest image. Partitions with only one
+    /// replica are not tracked. Nothing is tracked if the feature level is too low for
+    /// `Feature::Repair`.
     pub fn follow(&mut self, settings: &Settings, image: &Arc<MetadataImage>) {
         if !image.supports(Feature::Repair) {
             self.image = None;
@@ -136,8 +142,9 @@ impl Inquiry {
         self.leaderless.insert(key, entry);
     }
 
-    /// Returns, for each broker, the partitions whose logs the broker should be asked about. The caller increments `round` with each call,
-    /// so that the partitions take turns if they do not all fit into one request.
+    /// Returns, for each broker, the partitions whose logs the broker should be asked about. The
+    /// caller increments `round` with each call, so that the partitions take turns if they do not
+    /// all fit into one request.
     pub fn questions(&self, round: usize) -> BTreeMap<BrokerId, Vec<PartitionKey>> {
         let mut questions: BTreeMap<BrokerId, Vec<PartitionKey>> = BTreeMap::new();
         let Some(image) = &self.image else {
@@ -167,7 +174,8 @@ impl Inquiry {
         questions
     }
 
-    /// Stores a replica's report. A report whose leader epoch or broker epoch is not current is dropped, and will be requested again.
+    /// Stores a replica's report. A report whose leader epoch or broker epoch is not current is
+    /// dropped, and will be requested again.
     pub fn hear(&mut self, now: MonoMillis, key: PartitionKey, report: LogReport) {
         let (Some(image), Some(one)) = (&self.image, self.leaderless.get_mut(&key)) else {
             return;
@@ -192,7 +200,8 @@ impl Inquiry {
         one.reports.push(report);
     }
 
-    /// The command that elects leaders for up to `PARTITIONS_PER_REQUEST_MAX` partitions. `None` if no partition is ready for an election.
+    /// The command that elects leaders for up to `PARTITIONS_PER_REQUEST_MAX` partitions. `None` if
+    /// no partition is ready for an election.
     pub fn due(&self, now: MonoMillis) -> Option<RecoverPartitions> {
         let image = self.image.as_ref()?;
         let ready = self.leaderless.iter().filter_map(|(key, one)| {

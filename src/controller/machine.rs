@@ -1,8 +1,10 @@
-//! The quorum's state machine, which runs on every node. It applies committed entries and publishes the resulting images.
+//! The quorum's state machine, which runs on every node. It applies committed entries and publishes
+//! the resulting images.
 //!
-//! - Invariant M1: the metadata image depends only on the applied entries, so every node computes the same image.
-//! - The node stops at an entry that has an unknown format or is corrupt. Skipping the entry would make this node's metadata diverge
-//!   from the rest of the cluster (decision 0021).
+//! - Invariant M1: the metadata image depends only on the applied entries, so every node computes
+//!   the same image.
+//! - The node stops at an entry that has an unknown format or is corrupt. Skipping the entry would
+//!   make this node's metadata diverge from the rest of the cluster (decision 0021).
 
 use std::error::Error;
 use std::sync::Arc;
@@ -41,9 +43,11 @@ pub enum MachineError {
 pub enum Applied {
     /// The entry was applied, and the image now has this version.
     Done(ImageVersion),
-    /// The entry was rejected, because the controller computed it from an image version other than the current one.
+    /// The entry was rejected, because the controller computed it from an image version other than
+    /// the current one.
     Stale,
-    /// The entry was rejected, because it contains an invalid record or because a fatal error has stopped the state machine.
+    /// The entry was rejected, because it contains an invalid record or because a fatal error has
+    /// stopped the state machine.
     Invalid,
 }
 
@@ -60,7 +64,8 @@ impl Applied {
         }
     }
 
-    /// Decodes the bytes that the state machine's `apply` returned. Returns `None` if they are malformed.
+    /// Decodes the bytes that the state machine's `apply` returned. Returns `None` if they are
+    /// malformed.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         match bytes {
             [0, version @ ..] => Some(Self::Done(ImageVersion(u64::from_le_bytes(
@@ -96,7 +101,8 @@ impl std::fmt::Debug for MetadataMachine {
 }
 
 impl MetadataMachine {
-    /// Creates a state machine with an empty image. It publishes each new image through `publisher`.
+    /// Creates a state machine with an empty image. It publishes each new image through
+    /// `publisher`.
     pub fn new(publisher: Publisher, on_fatal: OnFatal) -> Self {
         Self {
             image: Arc::default(),
@@ -108,15 +114,17 @@ impl MetadataMachine {
         }
     }
 
-    /// Returns a watch on the log index of the last entry or snapshot that lowered the feature level. The entries before that downgrade
-    /// may use the format of the higher level. An older release can therefore open the log only after a snapshot has been taken at or
-    /// after this index.
+    /// Returns a watch on the log index of the last entry or snapshot that lowered the feature
+    /// level. The entries before that downgrade may use the format of the higher level. An older
+    /// release can therefore open the log only after a snapshot has been taken at or after this
+    /// index.
     pub fn lowered(&self) -> watch::Receiver<Option<LogIndex>> {
         self.lowered.subscribe()
     }
 
-    /// Returns a receiver that is notified when a mirror's definition may have been written to the quorum's files: after a snapshot is
-    /// restored, and after each entry with a `Mirror` record, even if the entry is rejected.
+    /// Returns a receiver that is notified when a mirror's definition may have been written to the
+    /// quorum's files: after a snapshot is restored, and after each entry with a `Mirror` record,
+    /// even if the entry is rejected.
     pub fn mirror_writes(&self) -> watch::Receiver<()> {
         self.mirror_writes.subscribe()
     }
@@ -185,8 +193,8 @@ impl StateMachine for MetadataMachine {
         reason = "Raft replaces its log with the result, so only ending the node keeps the metadata (decision 0021)"
     )]
     fn snapshot(&self) -> Vec<u8> {
-        // After a fatal error, the state machine ignores entries that Raft believes it has applied. A snapshot of its image would
-        // lose those entries permanently.
+        // After a fatal error, the state machine ignores entries that Raft believes it has applied.
+        // A snapshot of its image would lose those entries permanently.
         assert!(!self.is_stopped, "a stopped state machine has no snapshot");
         snapshot::encode(&self.image).expect("cannot encode a snapshot of the metadata")
     }
@@ -242,7 +250,8 @@ mod tests {
         .unwrap()
     }
 
-    /// Invariants Q1 and M1: a state machine that is restored from a snapshot behaves exactly like the one that wrote it.
+    /// Invariants Q1 and M1: a state machine that is restored from a snapshot behaves exactly like
+    /// the one that wrote it.
     #[test]
     fn a_snapshot_carries_the_whole_state() {
         let (mut first, publisher, _) = new_machine();
@@ -271,7 +280,8 @@ mod tests {
         assert_eq!(first.snapshot(), second.snapshot());
     }
 
-    /// Regression: a node that learned of a feature downgrade from a snapshot never reported that it was ready for the older release.
+    /// Regression: a node that learned of a feature downgrade from a snapshot never reported that
+    /// it was ready for the older release.
     #[test]
     fn restoring_a_snapshot_reports_a_lowered_feature_level() {
         let at_level = |level| {

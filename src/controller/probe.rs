@@ -1,7 +1,8 @@
-//! The interface for probes, which check whether a broker's process has died by connecting to its address.
+//! The interface for probes, which check whether a broker's process has died by connecting to its
+//! address.
 //!
-//! Only a refused connection shows that the process is dead. After a timeout, a failed DNS lookup or a successful connection, the
-//! controller relies on the session timeout instead.
+//! Only a refused connection shows that the process is dead. After a timeout, a failed DNS lookup
+//! or a successful connection, the controller relies on the session timeout instead.
 
 use ottla_metadata::record::EndpointRecord;
 

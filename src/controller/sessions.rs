@@ -1,15 +1,20 @@
-//! Tracks the brokers' sessions, which exist only in the controller's memory. Pure: it uses no I/O and no clock.
+//! Tracks the brokers' sessions, which exist only in the controller's memory. Pure: it uses no I/O
+//! and no clock.
 //!
-//! Each heartbeat renews its broker's session. When a session expires, the controller fences the broker.
+//! Each heartbeat renews its broker's session. When a session expires, the controller fences the
+//! broker.
 //!
-//! - A new controller gives every registered broker a full session timeout, so a controller failover alone fences no broker.
-//! - The nodes' health checks may report that a broker has stopped responding. Its session timeout then runs from the estimated start of
-//!   that silence or from the last heartbeat, whichever is later.
+//! - A new controller gives every registered broker a full session timeout, so a controller
+//!   failover alone fences no broker.
+//! - The nodes' health checks may report that a broker has stopped responding. Its session timeout
+//!   then runs from the estimated start of that silence or from the last heartbeat, whichever is
+//!   later.
 //! - A session belongs to one registration. Commands with an older broker epoch do not renew it.
-//! - Only the sessions of unfenced brokers expire. They expire one at a time, oldest first, so that each fencing sees the result of the
-//!   previous one.
-//! - A broker is also fenced if its address refuses a test connection (a probe). If the broker then sends a heartbeat, it is alive and
-//!   something else is refusing the connections. Refused probes of that broker are then ignored for one session timeout.
+//! - Only the sessions of unfenced brokers expire. They expire one at a time, oldest first, so that
+//!   each fencing sees the result of the previous one.
+//! - A broker is also fenced if its address refuses a test connection (a probe). If the broker then
+//!   sends a heartbeat, it is alive and something else is refusing the connections. Refused probes
+//!   of that broker are then ignored for one session timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +28,8 @@ use crate::command::{Checkup, Heartbeat, RegisterBroker};
 
 /// The delay before the controller retries a fencing that did not take effect.
 const FENCE_RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The nodes' health checks report a broker as silent only after it has not responded for at least this long.
+/// The nodes' health checks report a broker as silent only after it has not responded for at least
+/// this long.
 const SILENCE_BEFORE_BROKER_IS_REPORTED: Duration = Duration::from_secs(1);
 
 /// The brokers' sessions during one term of the controller.
@@ -36,27 +42,32 @@ pub struct Sessions {
 #[derive(Clone, Copy, Debug)]
 struct Session {
     epoch: BrokerEpoch,
-    /// When the broker is due to be fenced, unless the session is renewed. `Sessions::end` sets this to zero to mark the process as dead.
+    /// When the broker is due to be fenced, unless the session is renewed. `Sessions::end` sets
+    /// this to zero to mark the process as dead.
     deadline: MonoMillis,
     /// The image version that the broker last reported as applied.
     applied: ImageVersion,
-    /// The first observed image version in which the broker was shutting down and led no partition. This can be later than the start of the
-    /// shutdown, because leaderships move in several steps.
+    /// The first observed image version in which the broker was shutting down and led no partition.
+    /// This can be later than the start of the shutdown, because leaderships move in several steps.
     stopping_since: Option<ImageVersion>,
     probe: FencingByProbeState,
-    /// Whether the nodes' health checks have reported the broker as unresponsive since the session was last renewed.
+    /// Whether the nodes' health checks have reported the broker as unresponsive since the session
+    /// was last renewed.
     is_silent: bool,
 }
 
-/// Whether the controller may fence a broker because its address refuses a test connection (a probe).
+/// Whether the controller may fence a broker because its address refuses a test connection (a
+/// probe).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum FencingByProbeState {
-    /// The controller fences the broker if the broker's address refuses a test connection (a probe). This is the initial state.
+    /// The controller fences the broker if the broker's address refuses a test connection (a
+    /// probe). This is the initial state.
     Possible,
-    /// The broker is fenced because its address refused a test connection. It has sent no heartbeat since.
+    /// The broker is fenced because its address refused a test connection. It has sent no heartbeat
+    /// since.
     Done,
-    /// The broker was fenced because it refused a test connection (a probe), but then proved to be alive by sending a heartbeat.
-    /// Until this time, a refused probe does not fence it again.
+    /// The broker was fenced because it refused a test connection (a probe), but then proved to be
+    /// alive by sending a heartbeat. Until this time, a refused probe does not fence it again.
     BarredUntil(MonoMillis),
 }
 
@@ -72,8 +83,9 @@ impl Session {
         }
     }
 
-    /// Whether the broker's process is presumed dead, because its address has refused a test connection. The refusal has either triggered
-    /// the broker's fencing, or made `Sessions::end` set the deadline to zero.
+    /// Whether the broker's process is presumed dead, because its address has refused a test
+    /// connection. The refusal has either triggered the broker's fencing, or made `Sessions::end`
+    /// set the deadline to zero.
     fn is_process_dead(&self) -> bool {
         self.probe == FencingByProbeState::Done || self.deadline == MonoMillis::ZERO
     }
@@ -94,8 +106,8 @@ impl Sessions {
         self.observe(now, image);
     }
 
-    /// Starts a session for each new broker registration in the image, and drops the sessions of registrations that no longer exist. Also
-    /// tracks the progress of controlled shutdowns.
+    /// Starts a session for each new broker registration in the image, and drops the sessions of
+    /// registrations that no longer exist. Also tracks the progress of controlled shutdowns.
     pub fn observe(&mut self, now: MonoMillis, image: &MetadataImage) {
         let brokers = image.brokers();
         self.by_broker.retain(|id, session| {
@@ -115,12 +127,14 @@ impl Sessions {
         }
     }
 
-    /// Updates a broker's session if `command` is a sign of life from the broker, or a report that it is unresponsive. A sign of life
-    /// restarts the session timeout at `now`, even if the command was queued for a long time.
+    /// Updates a broker's session if `command` is a sign of life from the broker, or a report that
+    /// it is unresponsive. A sign of life restarts the session timeout at `now`, even if the
+    /// command was queued for a long time.
     pub fn hear(&mut self, now: MonoMillis, command: &Command) {
         match command {
             Command::Heartbeat(heartbeat) => self.touch(now, heartbeat),
-            // These requests renew the broker's session too, because its heartbeats may be queued behind them on the same connection.
+            // These requests renew the broker's session too, because its heartbeats may be queued
+            // behind them on the same connection.
             Command::AlterPartition(change) => {
                 self.renew(now, change.broker, change.epoch);
             }
@@ -137,7 +151,8 @@ impl Sessions {
         }
     }
 
-    /// Extends the broker's session, but only at the first report since the session was last renewed.
+    /// Extends the broker's session, but only at the first report since the session was last
+    /// renewed.
     fn on_silence_report(&mut self, now: MonoMillis, broker: BrokerId, epoch: BrokerEpoch) {
         let end = now.saturating_add(
             self.timeout
@@ -152,9 +167,9 @@ impl Sessions {
         }
     }
 
-    /// Extends a broker's session so that at least half a session timeout remains, if `command` is the broker's heartbeat, ISR change or
-    /// directory report. A broker sends no heartbeat while it waits for the response, so a slow controller could otherwise cause the
-    /// session to expire.
+    /// Extends a broker's session so that at least half a session timeout remains, if `command` is
+    /// the broker's heartbeat, ISR change or directory report. A broker sends no heartbeat while it
+    /// waits for the response, so a slow controller could otherwise cause the session to expire.
     pub(crate) fn extend_for_request(&mut self, now: MonoMillis, command: &Command) {
         let (broker, epoch) = match command {
             Command::Heartbeat(heartbeat) => (heartbeat.broker, heartbeat.epoch),
@@ -232,14 +247,15 @@ impl Sessions {
         ends.min_by_key(|(id, deadline)| (*deadline, *id))
     }
 
-    /// Whether the broker must be presumed alive, because it is unfenced and its session has not expired.
+    /// Whether the broker must be presumed alive, because it is unfenced and its session has not
+    /// expired.
     pub fn is_valid(&self, now: MonoMillis, broker: &BrokerImage) -> bool {
         let session = self.find(broker.id, broker.epoch);
         !broker.is_fenced && session.is_some_and(|session| session.deadline > now)
     }
 
-    /// Returns the broker's existing registration if it belongs to another process that may still be running. The controller must probe
-    /// that process before it accepts `command`.
+    /// Returns the broker's existing registration if it belongs to another process that may still
+    /// be running. The controller must probe that process before it accepts `command`.
     pub fn rival<'a>(
         &self,
         now: MonoMillis,
@@ -247,8 +263,8 @@ impl Sessions {
         command: &RegisterBroker,
     ) -> Option<&'a BrokerImage> {
         let old = image.brokers().find(command.broker)?;
-        // If the new process registers with one of the old process's data directories, the old process must have exited, because only one
-        // process can lock a data directory.
+        // If the new process registers with one of the old process's data directories, the old
+        // process must have exited, because only one process can lock a data directory.
         let is_same_disk = old
             .directories
             .iter()
@@ -257,8 +273,9 @@ impl Sessions {
         (is_rival && self.is_valid(now, old)).then_some(old)
     }
 
-    /// Returns the broker's registration if the controller may fence the broker as soon as a probe (a test connection) is refused, without
-    /// waiting for its session to expire. Otherwise returns `None`.
+    /// Returns the broker's registration if the controller may fence the broker as soon as a probe
+    /// (a test connection) is refused, without waiting for its session to expire. Otherwise returns
+    /// `None`.
     pub fn suspect<'a>(
         &self,
         now: MonoMillis,
@@ -277,15 +294,17 @@ impl Sessions {
         is_suspect.then_some(found)
     }
 
-    /// Ends the session of a process that is known to have died, so that a new process can register.
+    /// Ends the session of a process that is known to have died, so that a new process can
+    /// register.
     pub fn end(&mut self, broker: BrokerId, epoch: BrokerEpoch) {
         if let Some(session) = self.find_mut(broker, epoch) {
             session.deadline = MonoMillis::ZERO;
         }
     }
 
-    /// Records that the broker is being fenced because its address refused a test connection. The session is set to expire shortly, so
-    /// that the controller tries again if this attempt to fence the broker fails.
+    /// Records that the broker is being fenced because its address refused a test connection. The
+    /// session is set to expire shortly, so that the controller tries again if this attempt to
+    /// fence the broker fails.
     pub fn fenced_by_probe(&mut self, now: MonoMillis, broker: BrokerId, epoch: BrokerEpoch) {
         if let Some(session) = self.find_mut(broker, epoch) {
             session.probe = FencingByProbeState::Done;
@@ -293,14 +312,15 @@ impl Sessions {
         }
     }
 
-    /// Whether the controller has decided to fence the broker because the broker's address refused a test connection. This becomes false
-    /// again when the broker sends a heartbeat.
+    /// Whether the controller has decided to fence the broker because the broker's address refused
+    /// a test connection. This becomes false again when the broker sends a heartbeat.
     pub fn is_gone(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
         let session = self.find(broker, epoch);
         session.is_some_and(|session| session.probe == FencingByProbeState::Done)
     }
 
-    /// Whether `broker` can exit safely: every active broker has applied an image in which `broker` is shutting down and leads nothing.
+    /// Whether `broker` can exit safely: every active broker has applied an image in which `broker`
+    /// is shutting down and leads nothing.
     pub fn is_departure_known(&self, image: &MetadataImage, broker: &BrokerImage) -> bool {
         let session = self.find(broker.id, broker.epoch);
         let Some(since) = session.and_then(|session| session.stopping_since) else {

@@ -38,8 +38,8 @@ pub struct Fake {
     pub fail_next: Cell<Option<QuorumError>>,
     /// If set, a proposal that returns the error in `fail_next` still applies its entry.
     pub is_applied_anyway: Cell<bool>,
-    /// If set, the fake quorum applies this entry just before the controller's next proposal. That proposal is then based on stale
-    /// metadata.
+    /// If set, the fake quorum applies this entry just before the controller's next proposal. That
+    /// proposal is then based on stale metadata.
     pub intruder: RefCell<Option<Vec<u8>>>,
     pub entry_size_max: Cell<usize>,
     /// Simulates a leader that is cut off from the other nodes but has not noticed yet.
@@ -137,7 +137,8 @@ impl Prober for FakeProber {
     }
 }
 
-/// Spawns a controller on node 1, which leads in term 1. Must be called inside a `LocalSet`. The task exits when all handles are dropped.
+/// Spawns a controller on node 1, which leads in term 1. Must be called inside a `LocalSet`. The
+/// task exits when all handles are dropped.
 pub fn spawn(
     publisher: Publisher,
     settings: Settings,

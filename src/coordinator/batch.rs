@@ -1,4 +1,5 @@
-//! Encodes a coordinator's records as batches of its log, and decodes them when the log is replayed.
+//! Encodes a coordinator's records as batches of its log, and decodes them when the log is
+//! replayed.
 
 use bytes::Bytes;
 use ottla_storage::batch::{
@@ -11,8 +12,8 @@ use ottla_wire::reader::DecodeError;
 use ottla_wire::versioned::VersionedError;
 use ottla_wire::writer::EncodeError;
 
-/// The limit on the decompressed size of a batch when the log is read. It should not be reached, because a coordinator writes uncompressed
-/// batches that fit in a segment.
+/// The limit on the decompressed size of a batch when the log is read. It should not be reached,
+/// because a coordinator writes uncompressed batches that fit in a segment.
 const BATCH_BYTES_MAX: usize = 1 << 30;
 
 /// Why a log record cannot be decoded as a coordinator's record.
@@ -69,12 +70,14 @@ pub enum UnreadableError {
 /// Encodes the records as one batch with base offset 0.
 ///
 /// # Errors
-/// A record cannot be encoded or the batch cannot be built, for example because of a size limit of the format.
+/// A record cannot be encoded or the batch cannot be built, for example because of a size limit of
+/// the format.
 pub fn encode(records: &[impl LogRecord], now: WallMillis) -> Result<Vec<u8>, UnwritableError> {
     encode_with_builder(BatchBuilder::new(), records, now)
 }
 
-/// Encodes the records as one batch, using the builder `batch`. The caller may have set a producer id and epoch on the builder.
+/// Encodes the records as one batch, using the builder `batch`. The caller may have set a producer
+/// id and epoch on the builder.
 pub(super) fn encode_with_builder(
     mut batch: BatchBuilder,
     records: &[impl LogRecord],
@@ -105,7 +108,8 @@ pub fn encode_marker(end: &MarkerAppend, now: WallMillis) -> Result<Vec<u8>, Unw
     Ok(BatchBuilder::end_txn(producer, end.marker, now)?.build()?)
 }
 
-/// Returns the transaction marker in a control batch. Returns `None` if the batch has no valid marker, for example after compaction.
+/// Returns the transaction marker in a control batch. Returns `None` if the batch has no valid
+/// marker, for example after compaction.
 pub(super) fn decode_txn_marker(
     batch: &BatchView<'_>,
 ) -> Result<Option<EndTxnMarker>, UnreadableError> {
@@ -114,10 +118,12 @@ pub(super) fn decode_txn_marker(
     Ok(first.and_then(|record| EndTxnMarker::decode(record.key, record.value)))
 }
 
-/// Calls `replay` for each record of the batch, in order. Skips control batches, records without a key, and unknown record types.
+/// Calls `replay` for each record of the batch, in order. Skips control batches, records without a
+/// key, and unknown record types.
 ///
 /// # Errors
-/// The batch is not in the coordinator's format. `replay` may already have been called for some of its records.
+/// The batch is not in the coordinator's format. `replay` may already have been called for some of
+/// its records.
 pub fn replay<R: LogRecord>(
     batch: &BatchView<'_>,
     replay: &mut impl FnMut(R),
@@ -145,10 +151,12 @@ mod tests {
     use super::*;
     use crate::group::record::{ConsumerCurrentValue, Fact, Record};
 
-    /// Invariant C2: a member may commit a partition's offsets with the epoch in which the partition was assigned to it. That stays true
-    /// until the member has finished revoking the partition (KIP-1251).
+    /// Invariant C2: a member may commit a partition's offsets with the epoch in which the
+    /// partition was assigned to it. That stays true until the member has finished revoking the
+    /// partition (KIP-1251).
     ///
-    /// Regression: the log did not store that epoch for partitions being revoked, so such a commit failed after a coordinator failover.
+    /// Regression: the log did not store that epoch for partitions being revoked, so such a commit
+    /// failed after a coordinator failover.
     #[test]
     fn c2_the_assignment_epoch_of_a_revoking_partition_is_stored() {
         let topic = TopicId::from_wire([1; 16]).unwrap();

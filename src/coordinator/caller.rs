@@ -1,4 +1,5 @@
-//! Identifies the client that sent a request, so that new coordinator state counts towards that client's memory limit (decision 0053).
+//! Identifies the client that sent a request, so that new coordinator state counts towards that
+//! client's memory limit (decision 0053).
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,7 +7,8 @@ use std::sync::Arc;
 
 use ottla_telemetry::holdings::{Holder, Holdings};
 
-/// The client that sent a request. The client's memory account is looked up only on demand, because few requests create state.
+/// The client that sent a request. The client's memory account is looked up only on demand, because
+/// few requests create state.
 #[derive(Clone, Debug)]
 pub struct Caller {
     principal: Arc<str>,
@@ -15,7 +17,8 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// Identifies a client by its principal, client id and address. Pass an empty `client_id` if the request has no client id.
+    /// Identifies a client by its principal, client id and address. Pass an empty `client_id` if
+    /// the request has no client id.
     pub fn new(principal: Arc<str>, client_id: &str, address: IpAddr) -> Self {
         Self {
             principal,

@@ -1,4 +1,5 @@
-//! Types that the pure state machines of all coordinators have in common: their input events, and the context for handling an event.
+//! Types that the pure state machines of all coordinators have in common: their input events, and
+//! the context for handling an event.
 
 pub mod deadlines;
 pub mod uncommitted;
@@ -10,11 +11,13 @@ use ottla_storage::Offset;
 use ottla_storage::producer_state::ProducerError;
 use ottla_storage::time::{MonoMillis, WallMillis};
 
-/// Identifies a request until it is answered. Ids are unique within a shard (the state machine of one coordinator partition).
+/// Identifies a request until it is answered. Ids are unique within a shard (the state machine of
+/// one coordinator partition).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AskId(pub u64);
 
-/// Identifies a batch that a coordinator writes to one partition of its topic. Later batches have higher ids.
+/// Identifies a batch that a coordinator writes to one partition of its topic. Later batches have
+/// higher ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BatchId(u64);
 
@@ -27,7 +30,8 @@ pub struct TopicPartition {
     pub partition: i32,
 }
 
-/// Groups consecutive partitions of the same topic under the topic's name, as Kafka's protocol lists them.
+/// Groups consecutive partitions of the same topic under the topic's name, as Kafka's protocol
+/// lists them.
 pub fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> Vec<(&'a str, Vec<i32>)> {
@@ -41,15 +45,17 @@ pub fn by_topic<'a>(
     topics
 }
 
-/// The context in which a coordinator handles an event: the clocks, the cluster's metadata and the settings.
+/// The context in which a coordinator handles an event: the clocks, the cluster's metadata and the
+/// settings.
 #[derive(Debug)]
 pub struct Cx<'a, Settings> {
     /// The monotonic time, for sessions and deadlines.
     pub now: MonoMillis,
     /// The wall-clock time, for the timestamps in records.
     pub wall: WallMillis,
-    /// The time used to expire offsets and idle transactional ids. It lags behind `wall` while the node's wall clock is not trusted, so
-    /// that a clock that has jumped ahead expires nothing early.
+    /// The time used to expire offsets and idle transactional ids. It lags behind `wall` while the
+    /// node's wall clock is not trusted, so that a clock that has jumped ahead expires nothing
+    /// early.
     pub expiry: WallMillis,
     /// The cluster's metadata.
     pub image: &'a MetadataImage,
@@ -66,12 +72,15 @@ pub enum Event<Request> {
     Tick,
     /// The cluster's metadata have changed. The list names the deleted topics.
     ///
-    /// While a deleted topic can still be restored, its committed offsets are stored under a placeholder topic name. Once the topic is
-    /// restored or purged, the placeholder name is listed as deleted too.
+    /// While a deleted topic can still be restored, its committed offsets are stored under a
+    /// placeholder topic name. Once the topic is restored or purged, the placeholder name is listed
+    /// as deleted too.
     Metadata(Vec<Arc<str>>),
-    /// The batch has been appended to this leader's log. The offset is the batch's last offset plus one.
+    /// The batch has been appended to this leader's log. The offset is the batch's last offset plus
+    /// one.
     Appended(BatchId, Offset),
-    /// The log has refused a transactional batch because of its producer's state. Later batches are still appended.
+    /// The log has refused a transactional batch because of its producer's state. Later batches are
+    /// still appended.
     Refused(BatchId, ProducerError),
     /// All records below this offset are committed.
     Committed(Offset),
@@ -84,6 +93,7 @@ pub enum Unserved {
     NotCoordinator,
     /// The coordinator is still loading the partition's log.
     LoadInProgress,
-    /// The coordinator is unavailable, for example because its log cannot be written, a commit timed out, or too many requests are waiting.
+    /// The coordinator is unavailable, for example because its log cannot be written, a commit
+    /// timed out, or too many requests are waiting.
     NotAvailable,
 }

@@ -1,5 +1,6 @@
-//! Adapts the group coordinator's state machine (`Shard`) to the coordinator runtime. It encodes and decodes the records of
-//! `__consumer_offsets`, enforces the clients' resource limits, and logs the shard's messages.
+//! Adapts the group coordinator's state machine (`Shard`) to the coordinator runtime. It encodes
+//! and decodes the records of `__consumer_offsets`, enforces the clients' resource limits, and logs
+//! the shard's messages.
 
 mod accounts;
 mod codec;
@@ -34,15 +35,16 @@ use pacer::ResponseRateLimiter;
 pub struct GroupMachine {
     shard: Shard,
     actions: Vec<Action>,
-    /// Queues `JoinGroup` and `SyncGroup` responses, so that a large group's responses are sent gradually instead of all at once.
+    /// Queues `JoinGroup` and `SyncGroup` responses, so that a large group's responses are sent
+    /// gradually instead of all at once.
     pacer: ResponseRateLimiter<(AskId, Response)>,
     accounts: MemoryAccounts,
     ranking: GroupRankingForLagMetrics,
 }
 
 impl GroupMachine {
-    /// Updates the recorded memory use of the groups that may have changed since the last call. Also updates their places in `ranking`,
-    /// which decides which groups get lag metrics.
+    /// Updates the recorded memory use of the groups that may have changed since the last call.
+    /// Also updates their places in `ranking`, which decides which groups get lag metrics.
     fn update_stats_of_changed_groups(&mut self) {
         for id in self.shard.take_changed_group_ids() {
             let footprint = self.shard.groups().group_size_and_state(&id);
@@ -53,8 +55,9 @@ impl GroupMachine {
     }
 }
 
-/// Returns the request's group id if this kind of request is checked against the memory limits, and `None` otherwise. The
-/// coordinator may then charge that group's memory to the client that sent the request.
+/// Returns the request's group id if this kind of request is checked against the memory limits, and
+/// `None` otherwise. The coordinator may then charge that group's memory to the client that sent
+/// the request.
 fn group_for_memory_accounting(request: &Request) -> Option<&GroupId> {
     match request {
         Request::Join(it) => Some(&it.group),
@@ -227,14 +230,14 @@ fn log_expired_offsets(expiries: Option<String>) {
 }
 
 impl Coordinators<GroupMachine> {
-    /// Sends a request to the coordinator of a partition of `__consumer_offsets`. The request is queued immediately, even if the result
-    /// is never awaited.
+    /// Sends a request to the coordinator of a partition of `__consumer_offsets`. The request is
+    /// queued immediately, even if the result is never awaited.
     pub fn ask<Q: Question>(&self, partition: PartitionIndex, question: Q) -> Pending<Q> {
         self.ask_for(None, partition, question)
     }
 
-    /// Like `ask`, but names the client that sent the request. If the request would create a group or a member, the limits on clients'
-    /// memory use are checked first.
+    /// Like `ask`, but names the client that sent the request. If the request would create a group
+    /// or a member, the limits on clients' memory use are checked first.
     pub fn ask_for<Q: Question>(
         &self,
         caller: Option<Caller>,
@@ -251,7 +254,8 @@ impl Coordinators<GroupMachine> {
 pub struct Pending<Q>(Answer<GroupMachine>, PhantomData<fn(Q)>);
 
 impl<Q: Question> Pending<Q> {
-    /// A response that fails with `NotCoordinator`, for use while `__consumer_offsets` does not exist.
+    /// A response that fails with `NotCoordinator`, for use while `__consumer_offsets` does not
+    /// exist.
     pub fn not_coordinator() -> Self {
         Self(Answer::not_coordinator(), PhantomData)
     }

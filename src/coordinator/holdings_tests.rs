@@ -1,4 +1,5 @@
-//! Tests how the group and transaction coordinators charge memory to clients, and which requests they refuse at the memory limit.
+//! Tests how the group and transaction coordinators charge memory to clients, and which requests
+//! they refuse at the memory limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ use crate::{Caller, GroupMachine, Machine, Output, TransactionMachine};
 /// Longer than any session, and than the retention of offsets and transactional ids.
 const LONGER_THAN_ANY_RETENTION: Duration = Duration::from_hours(8 * 24);
 
-/// The test fixture: a coordinator's state machine with a simulated log that commits every batch immediately.
+/// The test fixture: a coordinator's state machine with a simulated log that commits every batch
+/// immediately.
 #[derive(Default)]
 struct World<M: Machine<Settings: Default>> {
     machine: M,
@@ -89,7 +91,8 @@ impl<M: Machine<Settings: Default>> World<M> {
         });
     }
 
-    /// Sends a request with the client id `client`. With `None`, the request comes from the node itself.
+    /// Sends a request with the client id `client`. With `None`, the request comes from the node
+    /// itself.
     fn send_request(&mut self, client: Option<&str>, request: M::Request) -> Vec<M::Response> {
         self.ask_count += 1;
         let ask = AskId(self.ask_count);
@@ -104,8 +107,9 @@ impl<M: Machine<Settings: Default>> World<M> {
         }
     }
 
-    /// Sets the memory limit so that 90% of it is in use. This close to the limit, the coordinator refuses new state from a client that
-    /// uses most of the memory, but still accepts state from other clients.
+    /// Sets the memory limit so that 90% of it is in use. This close to the limit, the coordinator
+    /// refuses new state from a client that uses most of the memory, but still accepts state from
+    /// other clients.
     fn set_limit_just_above_usage(&self) {
         let used = self.holdings.used(Pool::Memory);
         self.holdings.set_limit(Pool::Memory, used + used / 9);
@@ -113,7 +117,8 @@ impl<M: Machine<Settings: Default>> World<M> {
 }
 
 impl World<GroupMachine> {
-    /// Sends the request, and returns whether it is refused because of the memory limit on clients' state.
+    /// Sends the request, and returns whether it is refused because of the memory limit on clients'
+    /// state.
     fn is_refused_for_memory(&mut self, client: Option<&str>, request: Request) -> bool {
         self.send_request(client, request).iter().any(|answer| {
             matches!(
@@ -157,7 +162,8 @@ fn commit_request(group: &str, metadata: &str) -> Request {
     })
 }
 
-/// Builds a static member's `JoinGroup` request. The member id is empty, as it is after the member restarts.
+/// Builds a static member's `JoinGroup` request. The member id is empty, as it is after the member
+/// restarts.
 fn classic_join_request(group: &str, instance: &str) -> Request {
     Request::Join(Join {
         group: group.into(),
@@ -302,9 +308,10 @@ fn the_memory_counted_for_a_group_follows_its_offsets_until_it_is_unloaded() {
     assert_eq!(world.holdings.used(Pool::Memory), 0);
 }
 
-/// The most recently active groups get lag metrics first, and a member's timeout counts as activity. Regression: after loading its log,
-/// a coordinator ranked groups only by their last offset commit. A group on a quiet topic whose consumer had just died then ranked below
-/// abandoned groups.
+/// The most recently active groups get lag metrics first, and a member's timeout counts as
+/// activity. Regression: after loading its log, a coordinator ranked groups only by their last
+/// offset commit. A group on a quiet topic whose consumer had just died then ranked below abandoned
+/// groups.
 #[test]
 fn a_recent_member_timeout_gives_a_group_priority_for_lag_metrics() {
     let mut world = World::<GroupMachine>::new();

@@ -1,7 +1,9 @@
-//! Runs a coordinator's *shards*: one state machine for each partition of the coordinator's topic that this broker leads.
+//! Runs a coordinator's *shards*: one state machine for each partition of the coordinator's topic
+//! that this broker leads.
 //!
-//! One thread runs all the shards (decision 0017), and requests reach it through a bounded inbox. The thread reads logs from disk, but
-//! never waits for a commit or a socket. A [`Machine`] supplies a shard's logic and the format of its records.
+//! One thread runs all the shards (decision 0017), and requests reach it through a bounded inbox.
+//! The thread reads logs from disk, but never waits for a commit or a socket. A [`Machine`]
+//! supplies a shard's logic and the format of its records.
 
 mod inbox;
 mod load;
@@ -30,8 +32,8 @@ use super::core::{AskId, BatchId, Cx, Event, Unserved};
 use super::partition_of;
 use inbox::{Inbox, MetadataUpdate, QueuedRequest};
 
-/// The runtime's interface to a *shard*: the coordinator's state machine for one partition of an internal topic. The machine also
-/// encodes and decodes its own records.
+/// The runtime's interface to a *shard*: the coordinator's state machine for one partition of an
+/// internal topic. The machine also encodes and decodes its own records.
 pub trait Machine: Debug + Default + Send + 'static {
     /// The internal topic that stores the shards' state.
     const TOPIC: &'static str;
@@ -39,9 +41,9 @@ pub trait Machine: Debug + Default + Send + 'static {
     const SUBJECT: &'static str;
     /// The name of the coordinator's thread.
     const THREAD: &'static str;
-    /// Whether the machine keeps reading the log after it has started, to see batches from other writers. If so, the runtime passes every
-    /// committed batch to [`Machine::replay`], including the machine's own. It does that before it reports the commit with
-    /// [`Event::Committed`].
+    /// Whether the machine keeps reading the log after it has started, to see batches from other
+    /// writers. If so, the runtime passes every committed batch to [`Machine::replay`], including
+    /// the machine's own. It does that before it reports the commit with [`Event::Committed`].
     const FOLLOWS_LOG: bool = false;
 
     /// The broker's settings for this coordinator.
@@ -53,7 +55,8 @@ pub trait Machine: Debug + Default + Send + 'static {
     /// Work that needs the network, and therefore runs outside the coordinator's thread.
     type Work: Debug + Send;
 
-    /// Creates an empty machine. The machine may record in `holdings` how much memory it uses on behalf of each client.
+    /// Creates an empty machine. The machine may record in `holdings` how much memory it uses on
+    /// behalf of each client.
     fn counting_in(_holdings: &Arc<Holdings>) -> Self {
         Self::default()
     }
@@ -63,17 +66,19 @@ pub trait Machine: Debug + Default + Send + 'static {
         Self::SUBJECT
     }
 
-    /// Applies the next batch of the log. Unless `FOLLOWS_LOG` is set, this is called only before [`Machine::start`].
+    /// Applies the next batch of the log. Unless `FOLLOWS_LOG` is set, this is called only before
+    /// [`Machine::start`].
     ///
     /// # Errors
     /// The batch is not in the topic's format.
     fn replay(&mut self, batch: &BatchView<'_>) -> Result<(), UnreadableError>;
 
-    /// Answers a list request, such as `ListGroups`, while the partition is still loading: the log has been replayed, but its records are
-    /// not known to be committed yet. Returns `None` for other requests.
+    /// Answers a list request, such as `ListGroups`, while the partition is still loading: the log
+    /// has been replayed, but its records are not known to be committed yet. Returns `None` for
+    /// other requests.
     ///
-    /// A listing gives no consistency guarantees, so it need not wait for the commit. Listings therefore still work while the partition
-    /// has too few in-sync replicas to commit.
+    /// A listing gives no consistency guarantees, so it need not wait for the commit. Listings
+    /// therefore still work while the partition has too few in-sync replicas to commit.
     fn list(
         &self,
         _cx: &Cx<'_, Self::Settings>,
@@ -82,13 +87,15 @@ pub trait Machine: Debug + Default + Send + 'static {
         None
     }
 
-    /// Called once the whole log is replayed and committed. Returns the number of loaded entries, such as groups or transactional ids.
+    /// Called once the whole log is replayed and committed. Returns the number of loaded entries,
+    /// such as groups or transactional ids.
     fn start(&mut self, cx: &Cx<'_, Self::Settings>) -> usize;
 
     /// Handles one event.
     fn handle(&mut self, cx: &Cx<'_, Self::Settings>, event: Event<Self::Request>);
 
-    /// Handles a request. `caller` is `None` for the node's own requests, which are exempt from the memory limits for clients.
+    /// Handles a request. `caller` is `None` for the node's own requests, which are exempt from the
+    /// memory limits for clients.
     fn handle_request(
         &mut self,
         cx: &Cx<'_, Self::Settings>,
@@ -102,16 +109,19 @@ pub trait Machine: Debug + Default + Send + 'static {
     /// Called when work that the machine requested with `Output::Work` has finished.
     fn work_done(&mut self, cx: &Cx<'_, Self::Settings>, work: Self::Work);
 
-    /// Encodes the records collected since the last flush, and returns all outputs that the runtime must carry out.
+    /// Encodes the records collected since the last flush, and returns all outputs that the runtime
+    /// must carry out.
     ///
     /// # Errors
     /// The records exceed a size limit of their format.
     fn flush(&mut self, cx: &Cx<'_, Self::Settings>) -> Result<Vec<Output<Self>>, UnwritableError>;
 
-    /// The time at which the runtime should send the next [`Event::Tick`], or `None` if no timer is pending.
+    /// The time at which the runtime should send the next [`Event::Tick`], or `None` if no timer is
+    /// pending.
     fn next_deadline(&self) -> Option<MonoMillis>;
 
-    /// Shuts the shard down. Returns the finished responses that the runtime has not yet collected with `flush`.
+    /// Shuts the shard down. Returns the finished responses that the runtime has not yet collected
+    /// with `flush`.
     fn end(self) -> Vec<(AskId, Self::Response)>;
 }
 
@@ -122,7 +132,8 @@ pub enum Output<M: Machine> {
     Append(Encoded),
     /// Send the response to a request.
     Answer(AskId, M::Response),
-    /// Run work outside the coordinator's thread. The work is sent to the channel that [`Coordinators::take_jobs`] returns.
+    /// Run work outside the coordinator's thread. The work is sent to the channel that
+    /// [`Coordinators::take_jobs`] returns.
     Work(M::Work),
 }
 
@@ -135,11 +146,13 @@ pub struct Encoded {
     pub bytes: Vec<u8>,
     /// The number of records in the batch.
     pub record_count: usize,
-    /// The transaction protocol version and the verification result of a transactional batch. Other batches use the default value.
+    /// The transaction protocol version and the verification result of a transactional batch. Other
+    /// batches use the default value.
     pub txn: TxnContext,
 }
 
-/// Work that a shard (the coordinator of one partition) hands to another thread. The job is obsolete once that shard is unloaded.
+/// Work that a shard (the coordinator of one partition) hands to another thread. The job is
+/// obsolete once that shard is unloaded.
 #[derive(Debug)]
 pub struct Job<M: Machine> {
     /// The work to do.
@@ -152,8 +165,8 @@ pub struct Job<M: Machine> {
 }
 
 impl<M: Machine> Job<M> {
-    /// Whether the shard that requested the job is still loaded. If not, the job can be dropped, because the partition's next
-    /// coordinator requests the work again.
+    /// Whether the shard that requested the job is still loaded. If not, the job can be dropped,
+    /// because the partition's next coordinator requests the work again.
     pub fn is_wanted(&self) -> bool {
         self.life.strong_count() > 0
     }
@@ -164,7 +177,8 @@ impl<M: Machine> Job<M> {
     }
 }
 
-/// A handle to the thread that runs this broker's coordinators of type `M`: one for each partition of `M::TOPIC` that the broker leads.
+/// A handle to the thread that runs this broker's coordinators of type `M`: one for each partition
+/// of `M::TOPIC` that the broker leads.
 #[derive(Debug)]
 pub struct Coordinators<M: Machine> {
     me: BrokerId,
@@ -176,7 +190,8 @@ pub struct Coordinators<M: Machine> {
 }
 
 impl<M: Machine> Coordinators<M> {
-    /// Creates the coordinators for the partitions that this broker will lead. They serve requests after [`Coordinators::start`].
+    /// Creates the coordinators for the partitions that this broker will lead. They serve requests
+    /// after [`Coordinators::start`].
     pub fn new(me: BrokerId, settings: M::Settings, replicas: Arc<Replicas>) -> Self {
         #[expect(
             clippy::disallowed_methods,
@@ -193,12 +208,14 @@ impl<M: Machine> Coordinators<M> {
         }
     }
 
-    /// The settings that the coordinators were created with. Later changes of the settings are not reflected here.
+    /// The settings that the coordinators were created with. Later changes of the settings are not
+    /// reflected here.
     pub fn config(&self) -> &M::Settings {
         &self.settings
     }
 
-    /// Takes the channel on which the coordinators send work that must run outside their thread. Returns `None` after the first call.
+    /// Takes the channel on which the coordinators send work that must run outside their thread.
+    /// Returns `None` after the first call.
     pub fn take_jobs(&self) -> Option<mpsc::UnboundedReceiver<Job<M>>> {
         self.jobs.lock().take()
     }
@@ -230,8 +247,8 @@ impl<M: Machine> Coordinators<M> {
         }
     }
 
-    /// Passes new cluster metadata and the current settings to the coordinator's thread. Call this only after this broker's replicas have
-    /// applied the same metadata.
+    /// Passes new cluster metadata and the current settings to the coordinator's thread. Call this
+    /// only after this broker's replicas have applied the same metadata.
     pub fn metadata_changed(
         &self,
         delta: &MetadataDelta,
@@ -252,7 +269,8 @@ impl<M: Machine> Coordinators<M> {
         });
     }
 
-    /// The partitions of the coordinator's internal topic that this broker leads according to `image`.
+    /// The partitions of the coordinator's internal topic that this broker leads according to
+    /// `image`.
     pub fn led(&self, image: &MetadataImage) -> Vec<PartitionIndex> {
         let topic = image.topics().by_name(M::TOPIC);
         let all = topic.into_iter().flat_map(|topic| topic.partitions());
@@ -260,8 +278,8 @@ impl<M: Machine> Coordinators<M> {
         led.map(|(index, _)| index).collect()
     }
 
-    /// Returns the partition of the internal topic that stores `key` (a group id or a transactional id), and that partition's leader.
-    /// `None` if the internal topic does not exist yet.
+    /// Returns the partition of the internal topic that stores `key` (a group id or a transactional
+    /// id), and that partition's leader. `None` if the internal topic does not exist yet.
     pub fn locate(
         &self,
         image: &MetadataImage,
@@ -272,12 +290,14 @@ impl<M: Machine> Coordinators<M> {
         Some((index, topic.partition(index)?.leader))
     }
 
-    /// Sends a request to a partition's shard. The request is queued immediately, even if the result is never awaited.
+    /// Sends a request to a partition's shard. The request is queued immediately, even if the
+    /// result is never awaited.
     pub fn submit(&self, partition: PartitionIndex, request: M::Request) -> Answer<M> {
         self.submit_for(None, partition, request)
     }
 
-    /// Like `submit`, but names the client that sent the request, so that the memory limits for clients apply.
+    /// Like `submit`, but names the client that sent the request, so that the memory limits for
+    /// clients apply.
     pub fn submit_for(
         &self,
         caller: Option<Caller>,
@@ -306,7 +326,8 @@ impl<M: Machine> Drop for Coordinators<M> {
 pub struct Answer<M: Machine>(Result<oneshot::Receiver<Result<M::Response, Unserved>>, Unserved>);
 
 impl<M: Machine> Answer<M> {
-    /// A response that fails with `NotCoordinator`. Use it when no broker can serve the request, as when the internal topic is missing.
+    /// A response that fails with `NotCoordinator`. Use it when no broker can serve the request, as
+    /// when the internal topic is missing.
     pub fn not_coordinator() -> Self {
         Self(Err(Unserved::NotCoordinator))
     }
@@ -314,7 +335,8 @@ impl<M: Machine> Answer<M> {
     /// Waits for the response.
     ///
     /// # Errors
-    /// The request was not served, for example because this broker is not the coordinator, is still loading, or is overloaded.
+    /// The request was not served, for example because this broker is not the coordinator, is still
+    /// loading, or is overloaded.
     pub async fn get(self) -> Result<M::Response, Unserved> {
         // The thread drops a request without a response only when it exits.
         self.0?.await.unwrap_or(Err(Unserved::NotCoordinator))

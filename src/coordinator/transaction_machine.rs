@@ -1,5 +1,6 @@
-//! Connects the transaction coordinator's state machine (`Shard`) to the runtime. This module encodes and decodes the records of
-//! `__transaction_state`, enforces the limits on clients' transactional ids, and logs transaction timeouts.
+//! Connects the transaction coordinator's state machine (`Shard`) to the runtime. This module
+//! encodes and decodes the records of `__transaction_state`, enforces the limits on clients'
+//! transactional ids, and logs transaction timeouts.
 
 mod accounts;
 mod codec;

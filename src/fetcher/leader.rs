@@ -32,8 +32,9 @@ use super::window::Gauge;
 
 /// The first and the longest pause after a leader could not be reached.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
-/// A leader answers each incremental fetch after `replica.fetch.wait.max.ms` at the latest. If nothing arrives for this much longer, the
-/// connection is replaced: a firewall may have forgotten it.
+/// A leader answers each incremental fetch after `replica.fetch.wait.max.ms` at the latest. If
+/// nothing arrives for this much longer, the connection is replaced: a firewall may have forgotten
+/// it.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The pause before the task checks again whether this broker has registered.
 const REGISTRATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -53,7 +54,8 @@ struct Leader {
     /// The timer and its deadline. The timer is not reset when the wanted deadline becomes later,
     /// because that happens with every answer.
     timer: Option<(MonoMillis, Pin<Box<Sleep>>)>,
-    /// A second connection for the rare other requests, which would otherwise wait behind the fetches.
+    /// A second connection for the rare other requests, which would otherwise wait behind the
+    /// fetches.
     side_connection: Option<PeerConnection>,
     backoff: Backoff,
     reporter: Reporter,
@@ -236,7 +238,8 @@ impl Leader {
         }
     }
 
-    /// Ends a silent connection. The leader counts as unreachable only if a new connection fails too.
+    /// Ends a silent connection. The leader counts as unreachable only if a new connection fails
+    /// too.
     fn on_silence(&self, pipeline: &Pipeline, after: Duration) -> Result<(), ExchangeError> {
         if !pipeline.is_settled() {
             return Err(PeerError::Timeout { after }.into());

@@ -35,8 +35,8 @@ use ottla_wire::messages::fetch::PartitionData;
 use super::answer::{end_after, records_of, state_of};
 use super::session::{Ask, Position, Purpose, Session, epoch_after};
 
-/// The pauses of a partition that cannot be fetched. The first is short, because a leader may be a moment behind the metadata.
-/// The longest is the default of `replica.fetch.backoff.ms`.
+/// The pauses of a partition that cannot be fetched. The first is short, because a leader may be a
+/// moment behind the metadata. The longest is the default of `replica.fetch.backoff.ms`.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 
 /// A stream ends once it has delivered this many bytes during one flush. Otherwise each flush could

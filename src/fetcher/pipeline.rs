@@ -45,7 +45,8 @@ pub struct Pipeline {
     /// Whether records have arrived since the last fetch was sent. They count against the leader's
     /// window until the next fetch confirms them.
     must_confirm: bool,
-    /// Whether the last answer was to an incremental fetch. Until then, the leader looks at every partition for each fetch.
+    /// Whether the last answer was to an incremental fetch. Until then, the leader looks at every
+    /// partition for each fetch.
     is_settled: bool,
 }
 

@@ -59,7 +59,8 @@ pub enum Purpose {
 }
 
 impl Ask {
-    /// Whether the leader may hold the fetch for so long that a new position must not wait for its answer.
+    /// Whether the leader may hold the fetch for so long that a new position must not wait for its
+    /// answer.
     pub fn may_wait(&self) -> bool {
         self.purpose == Purpose::Wait
     }

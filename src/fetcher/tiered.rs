@@ -19,7 +19,8 @@ use ottla_wire::reader::Reader;
 use super::exchange::{ExchangeError, header};
 use super::{Position, Settings};
 
-/// The end of the remote log, if the follower's log is empty and `follower.fetch.last.tiered.offset.enable` lets it begin there.
+/// The end of the remote log, if the follower's log is empty and
+/// `follower.fetch.last.tiered.offset.enable` lets it begin there.
 pub(super) fn shortcut(
     settings: &Settings,
     key: ReplicaKey,

@@ -1,7 +1,7 @@
 //! Measures the link to a leader, and derives how many fetches and bytes may be in flight. Pure.
 //!
-//! The window is twice what the link delivers in one round trip. It therefore doubles as long as it limits the rate, and stops growing
-//! when something else does.
+//! The window is twice what the link delivers in one round trip. It therefore doubles as long as it
+//! limits the rate, and stops growing when something else does.
 
 use std::time::Duration;
 
@@ -145,7 +145,8 @@ mod tests {
     }
 
     impl Link {
-        /// Runs for 30 s, and returns the percentage of the link's rate that the second half has used.
+        /// Runs for 30 s, and returns the percentage of the link's rate that the second half has
+        /// used.
         fn run(&mut self, round_trip_us: u64, mebibytes_per_second: u32) -> u32 {
             let transfer = Duration::from_secs(1) / mebibytes_per_second;
             let half = self.now + Duration::from_secs(15);

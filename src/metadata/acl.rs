@@ -1,6 +1,8 @@
-//! ACLs and the filters that select them. Names and codes are the same as in Kafka. Pure: it uses no I/O and no clock.
+//! ACLs and the filters that select them. Names and codes are the same as in Kafka. Pure: it uses
+//! no I/O and no clock.
 //!
-//! Do not reorder the enum variants: the metadata log stores them by position, since format version 4.
+//! Do not reorder the enum variants: the metadata log stores them by position, since format
+//! version 4.
 
 use std::fmt;
 
@@ -8,9 +10,11 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 /// The resource name that every ACL of the type [`ResourceType::Cluster`] uses.
 pub const CLUSTER_NAME: &str = "kafka-cluster";
-/// Matches every resource of a type when used as a literal name, and every host when used as a host.
+/// Matches every resource of a type when used as a literal name, and every host when used as a
+/// host.
 pub const WILDCARD: &str = "*";
-/// The wire code with which an ACL filter matches any resource type, pattern type, operation or permission.
+/// The wire code with which an ACL filter matches any resource type, pattern type, operation or
+/// permission.
 pub const ANY: i8 = 1;
 /// The code of [`PatternFilter::Match`].
 pub const MATCH: i8 = 2;
@@ -107,7 +111,8 @@ kafka_enum! {
     }
 }
 
-/// One access rule. Keep the field order: the derived `Ord` must sort ACLs by resource pattern first, and then by principal.
+/// One access rule. Keep the field order: the derived `Ord` must sort ACLs by resource pattern
+/// first, and then by principal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
 pub struct Acl {
     pub resource_type: ResourceType,
@@ -155,7 +160,8 @@ impl fmt::Display for Acl {
 pub enum PatternFilter {
     /// Literal and prefixed patterns whose name equals the filter's name.
     Any,
-    /// Takes the filter's name as the name of a resource, and selects every pattern that matches it: literal, wildcard or prefixed.
+    /// Takes the filter's name as the name of a resource, and selects every pattern that matches
+    /// it: literal, wildcard or prefixed.
     Match,
     /// Patterns of this type whose name equals the filter's name.
     Exactly(PatternType),

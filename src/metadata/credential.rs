@@ -1,7 +1,8 @@
-//! Stored SCRAM credentials (RFC 5802). They suffice to verify a user's password, but not to log in as that user. Pure: it uses no I/O and
-//! no clock.
+//! Stored SCRAM credentials (RFC 5802). They suffice to verify a user's password, but not to log in
+//! as that user. Pure: it uses no I/O and no clock.
 //!
-//! Do not reorder the enum variants: the metadata log stores them by position, since format version 4.
+//! Do not reorder the enum variants: the metadata log stores them by position, since format
+//! version 4.
 
 use std::fmt;
 
@@ -38,7 +39,8 @@ impl ScramHash {
     }
 }
 
-/// The keys derived from a user's password for one SCRAM mechanism, with the parameters of the derivation.
+/// The keys derived from a user's password for one SCRAM mechanism, with the parameters of the
+/// derivation.
 #[derive(Clone, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Credential {
     pub salt: Vec<u8>,
@@ -50,7 +52,8 @@ pub struct Credential {
     pub server_key: Vec<u8>,
 }
 
-// The salt and the keys would allow an offline attack on the password, so they must not appear in logs or dumps.
+// The salt and the keys would allow an offline attack on the password, so they must not appear in
+// logs or dumps.
 impl fmt::Debug for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credential")

@@ -1,10 +1,13 @@
-//! Computes the difference between two images, which tells a broker what it has to update. Pure: it uses no I/O and no clock.
+//! Computes the difference between two images, which tells a broker what it has to update. Pure: it
+//! uses no I/O and no clock.
 //!
-//! A delta comes from comparing the two images rather than from tracking records. The delta is therefore correct even if many Raft log
-//! entries, or a snapshot, lie between the images. The comparison skips the parts that both images share.
+//! A delta comes from comparing the two images rather than from tracking records. The delta is
+//! therefore correct even if many Raft log entries, or a snapshot, lie between the images. The
+//! comparison skips the parts that both images share.
 //!
-//! Topics are identified by id. A topic that was deleted and recreated appears as both deleted and created, and so does a topic that was
-//! deleted and restored under another name. Users of a delta must process the deletions first.
+//! Topics are identified by id. A topic that was deleted and recreated appears as both deleted and
+//! created, and so does a topic that was deleted and restored under another name. Users of a delta
+//! must process the deletions first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,15 +43,17 @@ pub struct MetadataDelta {
     pub topics_deleted: BTreeMap<TopicId, Arc<TopicImage>>,
     /// The topics that were created or restored. Their partitions also appear in `partitions`.
     pub topics_created: BTreeMap<TopicId, Arc<TopicImage>>,
-    /// The topics that the old image kept as deleted but restorable, and that have since been restored or purged. Each value is the
-    /// topic's state in the old image.
+    /// The topics that the old image kept as deleted but restorable, and that have since been
+    /// restored or purged. Each value is the topic's state in the old image.
     pub topics_released: BTreeMap<TopicId, Arc<TopicImage>>,
     /// The partitions that were created or changed.
     pub partitions: BTreeMap<(TopicId, PartitionIndex), PartitionDelta>,
-    /// The resources whose effective configuration may have changed. Deleted topics are left out. The set contains:
+    /// The resources whose effective configuration may have changed. Deleted topics are left out.
+    /// The set contains:
     /// - each resource whose dynamic configs changed;
     /// - each topic whose mirroring phase or inherited durability changed;
-    /// - the cluster, if there was a change in the static settings that nodes report to the controller.
+    /// - the cluster, if there was a change in the static settings that nodes report to the
+    ///   controller.
     pub configs: BTreeSet<ConfigResource>,
     /// The broker registrations that changed.
     pub brokers: BTreeMap<BrokerId, BrokerDelta>,
@@ -62,7 +67,8 @@ impl MetadataDelta {
         delta.collect_restorable_topic_changes(old, new);
         delta.collect_config_changes(old, new);
         if old.conditions.settings != new.conditions.settings {
-            // The static settings that nodes report to the controller can affect every topic, so treat this as a cluster-wide change.
+            // The static settings that nodes report to the controller can affect every topic, so
+            // treat this as a cluster-wide change.
             delta.configs.insert(ConfigResource::Cluster);
         }
         delta.collect_mirrored_topic_changes(old, new);

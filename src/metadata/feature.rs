@@ -1,22 +1,27 @@
-//! The table of feature levels, which lists the level that each feature needs and the conditions that block a downgrade. Pure: it uses no
-//! I/O and no clock.
+//! The table of feature levels, which lists the level that each feature needs and the conditions
+//! that block a downgrade. Pure: it uses no I/O and no clock.
 //!
-//! - The meaning of a released level never changes. A new feature gets a new row at the end, with a level that is not yet released.
-//! - Code asks [`MetadataImage::supports`] before it uses a feature, and refuses with [`Feature::refusal`].
-//! - Before a downgrade, the controller checks each [`Usage`] of the features that would be lost. Dispensable records, such as the
-//!   health reports about nodes, have no `Usage`: the image drops them when it applies the lower level.
+//! - The meaning of a released level never changes. A new feature gets a new row at the end, with a
+//!   level that is not yet released.
+//! - Code asks [`MetadataImage::supports`] before it uses a feature, and refuses with
+//!   [`Feature::refusal`].
+//! - Before a downgrade, the controller checks each [`Usage`] of the features that would be lost.
+//!   Dispensable records, such as the health reports about nodes, have no `Usage`: the image drops
+//!   them when it applies the lower level.
 
 use std::fmt;
 
 use crate::MetadataImage;
 
-/// Declares [`Feature`] and its accessors from one table, so that every feature has all of its properties.
+/// Declares [`Feature`] and its accessors from one table, so that every feature has all of its
+/// properties.
 macro_rules! features {
     ($(
         $(#[$doc:meta])*
         $feature:ident: $level:literal, $name:literal, blocked by [$($obstacle:ident),*], loses [$($loss:ident),*];
     )*) => {
-        /// A capability that the cluster may use only once `ottla.version` has reached a certain level.
+        /// A capability that the cluster may use only once `ottla.version` has reached a certain
+        /// level.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Feature {
@@ -42,7 +47,8 @@ macro_rules! features {
                 }
             }
 
-            /// The uses of this feature that block every downgrade below the feature's level, even an unsafe downgrade.
+            /// The uses of this feature that block every downgrade below the feature's level, even
+            /// an unsafe downgrade.
             #[allow(clippy::match_same_arms, reason = "one arm for each row")]
             pub const fn obstacles(self) -> &'static [Usage] {
                 match self {
@@ -50,7 +56,8 @@ macro_rules! features {
                 }
             }
 
-            /// The uses of this feature that block a downgrade below the feature's level, unless the operator asks for an unsafe downgrade.
+            /// The uses of this feature that block a downgrade below the feature's level, unless
+            /// the operator asks for an unsafe downgrade.
             #[allow(clippy::match_same_arms, reason = "one arm for each row")]
             pub const fn losses(self) -> &'static [Usage] {
                 match self {
@@ -66,20 +73,24 @@ features! {
     GroupConfigs: 2, "configs of consumer groups", blocked by [], loses [GroupConfigs];
     /// From this level on, every node can replicate Raft log entries that are many MiB in size.
     LargeEntries: 2, "large changes of the metadata", blocked by [], loses [];
-    /// Partitions can be reassigned. From this level on, all nodes count a partition's replicas in the same way during a reassignment.
+    /// Partitions can be reassigned. From this level on, all nodes count a partition's replicas in
+    /// the same way during a reassignment.
     Reassignments: 3, "reassignments, draining and decommissioning", blocked by [Moves, LimitedBrokers], loses [];
     /// The metadata can hold users, ACLs and quotas, and a configured authorizer takes effect.
     Security: 4, "users, ACLs and quotas", blocked by [], loses [SecurityRecords];
-    /// Transactions are available, and every broker hides aborted records from `read_committed` consumers.
+    /// Transactions are available, and every broker hides aborted records from `read_committed`
+    /// consumers.
     Transactions: 5, "transactions", blocked by [], loses [Transactions];
     /// Operators can create subscriptions to client metrics (KIP-714).
     ClientMetrics: 6, "subscriptions to clients' metrics", blocked by [], loses [Subscriptions];
-    /// Every broker can describe its logs, so that the controller can elect the replica with the most complete log. The metadata also
-    /// tracks each partition's last unclean election, if an operator or a topic setting allowed that election.
+    /// Every broker can describe its logs, so that the controller can elect the replica with the
+    /// most complete log. The metadata also tracks each partition's last unclean election, if an
+    /// operator or a topic setting allowed that election.
     Repair: 7, "choosing a replica", blocked by [], loses [];
     /// A deleted topic can be kept and restored.
     KeptTopics: 8, "restoring deleted topics", blocked by [], loses [KeptTopics];
-    /// Nodes can join a running cluster, can be only a broker or only a controller, and can be added to or removed from the voters.
+    /// Nodes can join a running cluster, can be only a broker or only a controller, and can be
+    /// added to or removed from the voters.
     Nodes: 9, "joining, separate roles and changes of the quorum", blocked by [RecoveredQuorum, NodeRecords], loses [];
     /// The metadata lists the data directories that are full or cordoned.
     DirectoryStates: 9, "cordoned log directories", blocked by [Cordons], loses [];
@@ -89,28 +100,36 @@ features! {
     Remote: 11, "tiered storage and backups", blocked by [ObjectStore], loses [];
     /// Every broker serves share groups.
     ShareGroups: 12, "share groups", blocked by [], loses [ShareSettings];
-    /// Brokers persist the problems that they have detected and would be unable to detect again after a restart.
+    /// Brokers persist the problems that they have detected and would be unable to detect again
+    /// after a restart.
     Findings: 13, "remembering problems across restarts", blocked by [], loses [];
-    /// Nodes monitor each other, and the controller records the results. Brokers also persist which logs may have lost records, and which
-    /// clocks may be wrong.
+    /// Nodes monitor each other, and the controller records the results. Brokers also persist which
+    /// logs may have lost records, and which clocks may be wrong.
     Checkups: 14, "working around faulty nodes", blocked by [], loses [SafestSettings];
-    /// The cluster writes tokens (stamps) to its object store, to detect a clone of the cluster that writes there too. A backup can be
-    /// pinned, can be partial, and can exclude topics. Single topics can be restored from a backup.
+    /// The cluster writes tokens (stamps) to its object store, to detect a clone of the cluster
+    /// that writes there too. A backup can be pinned, can be partial, and can exclude topics.
+    /// Single topics can be restored from a backup.
     Stamps: 15, "pins, partial backups and restores of single topics", blocked by [Stamps], loses [];
-    /// A mirror stores a `MirrorHistory`, and can preserve a local topic that a mirrored topic replaces. Mirrored topics can use tiered
-    /// storage. A mirror's credentials can be a reference to a secret.
+    /// A mirror stores a `MirrorHistory`, and can preserve a local topic that a mirrored topic
+    /// replaces. Mirrored topics can use tiered storage. A mirror's credentials can be a reference
+    /// to a secret.
     Failover: 16, "switching between mirrored clusters", blocked by [TieredMirroredTopics, MirrorLogins], loses [];
-    /// A share group can have a retry delay. The coordinator can store a group's progress incrementally, and with delivery statistics.
+    /// A share group can have a retry delay. The coordinator can store a group's progress
+    /// incrementally, and with delivery statistics.
     ShareRetries: 17, "retry delays and assignment modes of share groups", blocked by [], loses [RetrySettings];
-    /// Every broker serves the schema registry's API, and can check the schema ids in produced records.
+    /// Every broker serves the schema registry's API, and can check the schema ids in produced
+    /// records.
     Schemas: 18, "the schema registry", blocked by [], loses [RegistrySettings];
-    /// A planned change of leader waits until the followers have all records that the old leader has acknowledged.
+    /// A planned change of leader waits until the followers have all records that the old leader
+    /// has acknowledged.
     Handovers: 19, "handing over leaderships", blocked by [Handovers], loses [];
-    /// Adds standbys: a mirror can keep this cluster an exact copy of another cluster. This level also lets a cluster be read-only and
-    /// export its users, and gives the cluster a random incarnation id.
+    /// Adds standbys: a mirror can keep this cluster an exact copy of another cluster. This level
+    /// also lets a cluster be read-only and export its users, and gives the cluster a random
+    /// incarnation id.
     Standby: 20, "standbys", blocked by [Standby, Restores], loses [];
-    /// A segment roll can append to the log's `checksums` file instead of rewriting it. It can also skip writing a producer snapshot that
-    /// would be large compared with the data written since the last one.
+    /// A segment roll can append to the log's `checksums` file instead of rewriting it. It can also
+    /// skip writing a producer snapshot that would be large compared with the data written since
+    /// the last one.
     CheapRolls: 21, "rolling segments at a constant cost", blocked by [], loses [];
     /// Clients can produce over HTTP, and every node knows the setting `http.produce`.
     HttpProduce: 22, "producing over HTTP", blocked by [], loses [HttpProduce];
@@ -126,7 +145,8 @@ features! {
     DurableCoordinators: 25, "durable transactions and offsets beside durable topics", blocked by [], loses [];
 }
 
-/// A way in which a cluster depends on a feature. If several usages block a downgrade, the one declared first is reported.
+/// A way in which a cluster depends on a feature. If several usages block a downgrade, the one
+/// declared first is reported.
 ///
 /// The comments of the variants appear in docs/reference/feature-levels.md.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,11 +157,13 @@ pub enum Usage {
     Handovers,
     /// The cluster is a standby, or was made read-only.
     Standby,
-    /// A topic is being restored from a backup, or is excluded from backups. Or a partition rejects writes, because a clone of this
-    /// cluster has uploaded records to the object store that this cluster lacks.
+    /// A topic is being restored from a backup, or is excluded from backups. Or a partition rejects
+    /// writes, because a clone of this cluster has uploaded records to the object store that this
+    /// cluster lacks.
     Stamps,
-    /// A topic is being restored from a backup at level 20 or above. The restore may need that level to store group offsets, or to read
-    /// from one of the cluster's earlier object store prefixes.
+    /// A topic is being restored from a backup at level 20 or above. The restore may need that
+    /// level to store group offsets, or to read from one of the cluster's earlier object store
+    /// prefixes.
     Restores,
     /// A topic is being mirrored from another cluster, and also uses tiered storage.
     TieredMirroredTopics,
@@ -149,14 +171,17 @@ pub enum Usage {
     MirrorLogins,
     /// A mirror or a mirrored topic exists.
     Mirrors,
-    /// A backup or a tiered topic exists. This includes a topic that has been deleted but can still be restored.
+    /// A backup or a tiered topic exists. This includes a topic that has been deleted but can still
+    /// be restored.
     ObjectStore,
-    /// The nodes disagree on a setting that deletes data, so all nodes use the safest value. After a downgrade, each node would use the
-    /// value from its own configuration.
+    /// The nodes disagree on a setting that deletes data, so all nodes use the safest value. After
+    /// a downgrade, each node would use the value from its own configuration.
     SafestSettings,
-    /// Transactions were used. After a downgrade, transactional records stay in the logs, and consumers see aborted records too.
+    /// Transactions were used. After a downgrade, transactional records stay in the logs, and
+    /// consumers see aborted records too.
     Transactions,
-    /// A node has joined the running cluster, is only a broker or only a controller, or was removed from the voters.
+    /// A node has joined the running cluster, is only a broker or only a controller, or was removed
+    /// from the voters.
     NodeRecords,
     /// A broker has cordoned log directories.
     Cordons,
@@ -172,37 +197,43 @@ pub enum Usage {
     ShareSettings,
     /// A share group has a retry delay or an assignment mode.
     RetrySettings,
-    /// The schema registry's internal topic exists, or a topic validates schema ids. A downgrade does not delete the stored schemas.
+    /// The schema registry's internal topic exists, or a topic validates schema ids. A downgrade
+    /// does not delete the stored schemas.
     RegistrySettings,
     /// A deleted topic can still be restored, or its restoration is unfinished.
     KeptTopics,
     /// Users, ACLs or quotas exist.
     SecurityRecords,
-    /// The cluster setting `http.produce`, which older releases do not know, has a value other than `off`.
+    /// The cluster setting `http.produce`, which older releases do not know, has a value other than
+    /// `off`.
     HttpProduce,
-    /// A reassignment has a replication throttle. After a downgrade, the controller would not remove the throttle when the
-    /// reassignment ends.
+    /// A reassignment has a replication throttle. After a downgrade, the controller would not
+    /// remove the throttle when the reassignment ends.
     MoveThrottles,
 }
 
 impl Feature {
-    /// Whether the feature is available at `level`. A new cluster starts at level 0, where no feature is available.
+    /// Whether the feature is available at `level`. A new cluster starts at level 0, where no
+    /// feature is available.
     pub const fn exists_at(self, level: u16) -> bool {
         level >= self.level()
     }
 
-    /// Whether a cluster at feature level `level` needs an explicit upgrade to get the feature. Level 0 never needs one: it is the level
-    /// of a new cluster, and rises automatically once all of the initial nodes have registered.
+    /// Whether a cluster at feature level `level` needs an explicit upgrade to get the feature.
+    /// Level 0 never needs one: it is the level of a new cluster, and rises automatically once all
+    /// of the initial nodes have registered.
     pub const fn needs_upgrade_from(self, level: u16) -> bool {
         level != 0 && !self.exists_at(level)
     }
 
-    /// The error message for a request that needs this feature while the cluster's feature level is too low.
+    /// The error message for a request that needs this feature while the cluster's feature level is
+    /// too low.
     pub const fn refusal(self) -> LevelTooLow {
         self.refusal_of(self.name())
     }
 
-    /// Like [`Self::refusal`], but the message uses `what`, such as "backups", in place of the feature's name.
+    /// Like [`Self::refusal`], but the message uses `what`, such as "backups", in place of the
+    /// feature's name.
     pub const fn refusal_of(self, what: &'static str) -> LevelTooLow {
         LevelTooLow::new(what, self.level())
     }
@@ -214,13 +245,15 @@ impl MetadataImage {
         feature.exists_at(self.feature_level())
     }
 
-    /// Whether the cluster needs an explicit upgrade to get the feature. This is false for a new cluster that has no level yet.
+    /// Whether the cluster needs an explicit upgrade to get the feature. This is false for a new
+    /// cluster that has no level yet.
     pub fn needs_upgrade_for(&self, feature: Feature) -> bool {
         feature.needs_upgrade_from(self.feature_level())
     }
 }
 
-/// An error message which says that the cluster's feature level is too low, and how to raise the level.
+/// An error message which says that the cluster's feature level is too low, and how to raise the
+/// level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LevelTooLow {
     what: &'static str,
@@ -229,7 +262,8 @@ pub struct LevelTooLow {
 }
 
 impl LevelTooLow {
-    /// Creates the message from a numeric level. Prefer [`Feature::refusal`] if the feature is known.
+    /// Creates the message from a numeric level. Prefer [`Feature::refusal`] if the feature is
+    /// known.
     pub const fn new(what: &'static str, needed: u16) -> Self {
         Self {
             what,
@@ -262,7 +296,8 @@ mod tests {
     use super::*;
     use crate::record;
 
-    /// Stored metadata and the nodes of other releases rely on these numbers. Only ever append to these lists.
+    /// Stored metadata and the nodes of other releases rely on these numbers. Only ever append to
+    /// these lists.
     #[test]
     fn released_levels_never_change() {
         let released = [

@@ -1,6 +1,7 @@
 //! Distinct types for the ids and epochs in the metadata. Pure: it uses no I/O and no clock.
 //!
-//! The numeric ids and epochs are never negative. Where the wire protocol uses a negative number for "none", the code uses an `Option`.
+//! The numeric ids and epochs are never negative. Where the wire protocol uses a negative number
+//! for "none", the code uses an `Option`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -59,7 +60,8 @@ non_negative_newtype! {
 }
 
 non_negative_newtype! {
-    /// Identifies one registration of a broker. Epochs come from a counter in the image and are never reused.
+    /// Identifies one registration of a broker. Epochs come from a counter in the image and are
+    /// never reused.
     BrokerEpoch(i64)
 }
 
@@ -69,12 +71,14 @@ non_negative_newtype! {
 }
 
 non_negative_newtype! {
-    /// The version of a partition's metadata. Every `PartitionChange` increases it by one (invariant M2).
+    /// The version of a partition's metadata. Every `PartitionChange` increases it by one
+    /// (invariant M2).
     PartitionEpoch(i32)
 }
 
 impl PartitionIndex {
-    /// Converts a position in a list to a partition index. Returns `None` if it does not fit into an `i32`.
+    /// Converts a position in a list to a partition index. Returns `None` if it does not fit into
+    /// an `i32`.
     pub fn from_position(position: usize) -> Option<Self> {
         i32::try_from(position).ok().map(Self)
     }
@@ -111,12 +115,14 @@ impl TopicId {
     /// Ids up to this value are reserved for special meanings, as in Kafka.
     const RESERVED_MAX: u128 = 100;
 
-    /// Wraps a UUID without checking it. For an id from a request, use [`TopicId::from_wire`], which treats the zero id as "no topic".
+    /// Wraps a UUID without checking it. For an id from a request, use [`TopicId::from_wire`],
+    /// which treats the zero id as "no topic".
     pub const fn new(uuid: Uuid) -> Self {
         Self(uuid)
     }
 
-    /// Converts an id from its wire form. Returns `None` for the zero id, which means "no topic id".
+    /// Converts an id from its wire form. Returns `None` for the zero id, which means "no topic
+    /// id".
     pub fn from_wire(bytes: [u8; 16]) -> Option<Self> {
         let uuid = Uuid::from_bytes(bytes);
         (!uuid.is_nil()).then_some(Self(uuid))
@@ -132,8 +138,8 @@ impl TopicId {
         self.0.into_bytes()
     }
 
-    /// Creates an id from random bits. Returns `None` for an id that Kafka would not assign: a reserved id, or one whose text starts with
-    /// `-` and would look like a command-line flag.
+    /// Creates an id from random bits. Returns `None` for an id that Kafka would not assign: a
+    /// reserved id, or one whose text starts with `-` and would look like a command-line flag.
     pub fn from_random(bits: u128) -> Option<Self> {
         let id = Self(uuid::Builder::from_random_bytes(bits.to_be_bytes()).into_uuid());
         let is_usable = id.0.as_u128() > Self::RESERVED_MAX && !id.to_string().starts_with('-');
@@ -165,7 +171,8 @@ impl FromStr for TopicId {
 pub struct Incarnation(pub Uuid);
 
 impl Incarnation {
-    /// Marks a broker as lost. A quorum recovery writes this value into the registration of each broker that did not survive.
+    /// Marks a broker as lost. A quorum recovery writes this value into the registration of each
+    /// broker that did not survive.
     pub(crate) const LOST_BROKER_PLACEHOLDER: Self = Self(Uuid::nil());
 }
 
@@ -175,8 +182,9 @@ pub const DIRECTORY_UNASSIGNED: DirectoryId = DirectoryId::new(Uuid::from_u128(1
 /// The directory id of a replica that its broker cannot use or cannot find.
 pub const DIRECTORY_LOST: DirectoryId = DirectoryId::new(Uuid::from_u128(2));
 
-/// The directory id of a replica whose log is damaged or conflicts with the leader's log. Such a replica counts as offline, so it cannot
-/// join the ISR. Unlike a lost replica, a damaged replica still serves its intact records if no other replica can lead.
+/// The directory id of a replica whose log is damaged or conflicts with the leader's log. Such a
+/// replica counts as offline, so it cannot join the ISR. Unlike a lost replica, a damaged replica
+/// still serves its intact records if no other replica can lead.
 pub const DIRECTORY_DAMAGED: DirectoryId = DirectoryId::new(Uuid::from_u128(64));
 
 /// The meaning of the directory id that the metadata stores for a replica.
@@ -185,11 +193,13 @@ pub const DIRECTORY_DAMAGED: DirectoryId = DirectoryId::new(Uuid::from_u128(64))
 pub enum Location {
     /// The id names the data directory that holds the replica.
     Directory,
-    /// The broker has not placed the replica in a directory yet. This is stored as [`DIRECTORY_UNASSIGNED`].
+    /// The broker has not placed the replica in a directory yet. This is stored as
+    /// [`DIRECTORY_UNASSIGNED`].
     Unassigned,
     /// The replica's broker cannot use it or cannot find it. The stored id is [`DIRECTORY_LOST`].
     Lost,
-    /// The replica's log is damaged, or conflicts with the leader's log (see [`DIRECTORY_DAMAGED`]).
+    /// The replica's log is damaged, or conflicts with the leader's log (see
+    /// [`DIRECTORY_DAMAGED`]).
     Damaged,
     /// The id is reserved, and has no meaning in this release.
     Reserved,
@@ -226,7 +236,8 @@ mod tests {
 
     #[test]
     fn random_topic_ids_never_start_with_a_dash_and_round_trip() {
-        // The top six bits become the first character of the id's text, and URL-safe Base64 encodes 62 as '-'.
+        // The top six bits become the first character of the id's text, and URL-safe Base64 encodes
+        // 62 as '-'.
         let flag_like = 62_u128 << 122;
         assert_eq!(TopicId::from_random(flag_like), None);
         let id = TopicId::from_random(7).unwrap();

@@ -1,10 +1,11 @@
 //! The image: the cluster's complete metadata at one version. Pure: it uses no I/O and no clock.
 //!
-//! Applying an entry of the quorum's log to an image produces a new image. This is cheap, because the maps consist of chunks that clones
-//! share, so a change copies only a few small chunks.
+//! Applying an entry of the quorum's log to an image produces a new image. This is cheap, because
+//! the maps consist of chunks that clones share, so a change copies only a few small chunks.
 //!
-//! - [`MetadataImage::apply`] never fails. It either applies the entry, or rejects it and only counts the rejection. The result depends on
-//!   nothing but the image and the entry (invariant M1).
+//! - [`MetadataImage::apply`] never fails. It either applies the entry, or rejects it and only
+//!   counts the rejection. The result depends on nothing but the image and the entry (invariant
+//!   M1).
 //! - The digest depends only on the image's content, and is updated incrementally.
 
 mod acls;
@@ -82,8 +83,9 @@ pub struct MetadataImage {
     brokers_and_acls_version: LastChangeVersion,
 }
 
-/// The image version at which this process last saw some part of the metadata change. Nodes with identical metadata can have different
-/// values here. All values of this type therefore compare equal, so that such nodes' images still compare equal.
+/// The image version at which this process last saw some part of the metadata change. Nodes with
+/// identical metadata can have different values here. All values of this type therefore compare
+/// equal, so that such nodes' images still compare equal.
 #[derive(Clone, Copy, Debug, Default)]
 struct LastChangeVersion(ImageVersion);
 
@@ -94,13 +96,15 @@ impl PartialEq for LastChangeVersion {
 }
 
 impl MetadataImage {
-    /// A version that changes whenever the brokers, the ACLs, the first administrator or the feature levels change. It may also change at
-    /// other times. Compare it only between images of the same node: it is not part of the digest or of a snapshot.
+    /// A version that changes whenever the brokers, the ACLs, the first administrator or the
+    /// feature levels change. It may also change at other times. Compare it only between images of
+    /// the same node: it is not part of the digest or of a snapshot.
     pub const fn brokers_and_acls_version(&self) -> ImageVersion {
         self.brokers_and_acls_version.0
     }
 
-    /// The number of metadata log entries that were applied to this image, not counting rejected entries.
+    /// The number of metadata log entries that were applied to this image, not counting rejected
+    /// entries.
     pub const fn version(&self) -> ImageVersion {
         self.version
     }
@@ -135,7 +139,8 @@ impl MetadataImage {
         &self.deletions
     }
 
-    /// Whether the image still remembers that the topic was deleted and then purged (removed for good).
+    /// Whether the image still remembers that the topic was deleted and then purged (removed for
+    /// good).
     pub fn is_purged(&self, id: TopicId) -> bool {
         let deletion = self.deletions.find(id);
         deletion.is_some_and(|it| it.topic.is_none()) && self.topics.by_id(id).is_none()
@@ -183,7 +188,8 @@ impl MetadataImage {
         self.configs.find(&ConfigResource::Broker(broker))
     }
 
-    /// Whether the cluster-wide configs contain the key `mark`, such as [`HAD_FIRST_ADMINISTRATOR`] or [`HAD_FIRST_USERS`].
+    /// Whether the cluster-wide configs contain the key `mark`, such as [`HAD_FIRST_ADMINISTRATOR`]
+    /// or [`HAD_FIRST_USERS`].
     pub fn has_mark(&self, mark: &str) -> bool {
         self.cluster_overrides()
             .is_some_and(|values| values.contains_key(mark))
@@ -213,8 +219,8 @@ impl MetadataImage {
 
     /// A hash of the image's version and content, used to detect diverging nodes (invariant M1).
     ///
-    /// It omits the count of rejected entries. A rejection does not change the version, so two nodes at the same version can have different
-    /// counts.
+    /// It omits the count of rejected entries. A rejection does not change the version, so two
+    /// nodes at the same version can have different counts.
     pub fn digest(&self) -> u64 {
         let mut digest = Digest::new(0);
         digest.write_u64(self.version.0);
@@ -227,8 +233,9 @@ impl MetadataImage {
         digest.write_u64(self.brokers.digest());
         digest.write_u64(self.topics.digest());
         digest.write_u64(self.configs.digest());
-        // Older releases lack the following parts, so each part is hashed only if it is enabled or non-empty. An image that does not use
-        // them then has the same digest as in older releases and in their snapshots.
+        // Older releases lack the following parts, so each part is hashed only if it is enabled or
+        // non-empty. An image that does not use them then has the same digest as in older releases
+        // and in their snapshots.
         if self.supports(Feature::Security) {
             digest.write_u64(self.users.digest());
             digest.write_u64(self.acls.digest());
@@ -258,8 +265,9 @@ impl MetadataImage {
         digest.finish()
     }
 
-    /// The records that rebuild this image from an empty image. Equal images produce equal lists. A snapshot stores the counters
-    /// separately: the version, the number of rejected entries, the next broker epoch and the next producer id.
+    /// The records that rebuild this image from an empty image. Equal images produce equal lists. A
+    /// snapshot stores the counters separately: the version, the number of rejected entries, the
+    /// next broker epoch and the next producer id.
     pub fn to_records(&self) -> Vec<Record> {
         let features = self.features.iter();
         let features = features.map(|(name, level)| Record::FeatureLevel {
@@ -283,7 +291,8 @@ impl MetadataImage {
         records
     }
 
-    /// The records that create all users, ACLs and quotas, or that remove them if `is_present` is false.
+    /// The records that create all users, ACLs and quotas, or that remove them if `is_present` is
+    /// false.
     pub fn security_records(&self, is_present: bool) -> impl Iterator<Item = Record> {
         let credentials = self.users.iter();
         let credentials = credentials.map(move |(user, hash, credential)| Record::Credential {

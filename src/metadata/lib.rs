@@ -1,11 +1,15 @@
-//! The cluster's replicated metadata: brokers, topics, partitions, configs, users, ACLs, quotas and counters.
+//! The cluster's replicated metadata: brokers, topics, partitions, configs, users, ACLs, quotas and
+//! counters.
 //!
-//! The controller writes changes as [`record`]s in the entries of the quorum's log. Each node passes these entries to
-//! [`MetadataImage::apply`] and publishes the resulting image. A published image never changes.
+//! The controller writes changes as [`record`]s in the entries of the quorum's log. Each node
+//! passes these entries to [`MetadataImage::apply`] and publishes the resulting image. A published
+//! image never changes.
 //!
-//! - Invariant M1: the image depends only on the log. At the same index all nodes have the same digest, even after loading a snapshot.
+//! - Invariant M1: the image depends only on the log. At the same index all nodes have the same
+//!   digest, even after loading a snapshot.
 //! - Invariant M2: the partition epoch increases with every `PartitionChange`.
-//! - Invariant M3: the ISR and the ELR are disjoint subsets of the replicas, and the leader is in the ISR.
+//! - Invariant M3: the ISR and the ELR are disjoint subsets of the replicas, and the leader is in
+//!   the ISR.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 

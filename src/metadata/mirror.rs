@@ -1,9 +1,11 @@
-//! The metadata of mirrors, which copy topics from other clusters (decision 0037). Pure: it uses no I/O and no clock.
+//! The metadata of mirrors, which copy topics from other clusters (decision 0037). Pure: it uses no
+//! I/O and no clock.
 //!
-//! A `Mirror` holds a mirror's configuration, and a `MirroredTopic` holds the state of one copied topic. Brokers change both by sending a
-//! `MirrorChange` to the controller.
+//! A `Mirror` holds a mirror's configuration, and a `MirroredTopic` holds the state of one copied
+//! topic. Brokers change both by sending a `MirrorChange` to the controller.
 //!
-//! `Mirror`, `MirroredTopic` and their parts are stored in metadata format version 10, so their fields and variants must keep their order.
+//! `Mirror`, `MirroredTopic` and their parts are stored in metadata format version 10, so their
+//! fields and variants must keep their order.
 
 mod effects;
 mod history;
@@ -25,31 +27,36 @@ pub use standby::{
     Standing, USERS_SCOPE,
 };
 
-/// When a mirrored topic is promoted (made writable), the cluster's next producer id moves this far above every producer id that the
-/// mirror has seen. New local producers then do not collide with the source cluster's producers.
+/// When a mirrored topic is promoted (made writable), the cluster's next producer id moves this far
+/// above every producer id that the mirror has seen. New local producers then do not collide with
+/// the source cluster's producers.
 pub const PRODUCER_ID_MARGIN: i64 = 1 << 40;
 
-/// The value of `MirroredTopic::mirror` for a topic that belongs to no mirror. A read-only topic with this value is being restored from
-/// a backup (decision 0047).
+/// The value of `MirroredTopic::mirror` for a topic that belongs to no mirror. A read-only topic
+/// with this value is being restored from a backup (decision 0047).
 pub const NO_MIRROR: &str = "";
 
-/// A placeholder for `MirroredTopic::mirror` that detaches a topic from its mirror. No real mirror can have this name, so no mirror resumes
-/// copying into the topic. A standby cluster sets it when the mirror deletes the topic, or when the topic is undeleted under a new name.
+/// A placeholder for `MirroredTopic::mirror` that detaches a topic from its mirror. No real mirror
+/// can have this name, so no mirror resumes copying into the topic. A standby cluster sets it when
+/// the mirror deletes the topic, or when the topic is undeleted under a new name.
 pub const FORMER_MIRROR: &str = "(former mirror)";
 
 /// The topic setting that protects a topic from deletion.
 ///
-/// On a topic that is already deleted but still restorable, the setting keeps brokers from purging the topic when a disk fills up.
-/// A mirror sets it on the topics that it deletes.
+/// On a topic that is already deleted but still restorable, the setting keeps brokers from purging
+/// the topic when a disk fills up. A mirror sets it on the topics that it deletes.
 pub const DELETE_PROTECTION: &str = "delete.protection";
-/// The suffix that tells the decoder that an encoded `MirrorChange` includes an [`Addition`] but no `StandbyChange`.
+/// The suffix that tells the decoder that an encoded `MirrorChange` includes an [`Addition`] but no
+/// `StandbyChange`.
 ///
-/// A change that includes neither gets no suffix. Such a change ends with a boolean (0 or 1), so it never appears to have a suffix.
+/// A change that includes neither gets no suffix. Such a change ends with a boolean (0 or 1), so it
+/// never appears to have a suffix.
 const FORMAT_V16_TRAILER: &[u8] = b"v16";
 /// The last bytes of an encoded `MirrorChange` that includes a [`StandbyChange`].
 const FORMAT_V20_TRAILER: &[u8] = b"v20";
 
-/// Topic settings that are specific to each cluster, so an ordinary mirror does not keep them equal to the source's.
+/// Topic settings that are specific to each cluster, so an ordinary mirror does not keep them equal
+/// to the source's.
 const UNMIRRORED_TOPIC_SETTINGS: [&str; 7] = [
     crate::remote::BACKUP_EXCLUDE,
     DELETE_PROTECTION,
@@ -65,8 +72,9 @@ pub fn follows_source(key: &str) -> bool {
     !UNMIRRORED_TOPIC_SETTINGS.contains(&key) && !is_about_tiering(key)
 }
 
-/// Whether a mirror keeps this topic setting equal to its value in the source cluster. It is the same as `follows_source`, except that a
-/// standby (an exact, read-only copy of the source cluster) also copies `delete.protection`.
+/// Whether a mirror keeps this topic setting equal to its value in the source cluster. It is the
+/// same as `follows_source`, except that a standby (an exact, read-only copy of the source cluster)
+/// also copies `delete.protection`.
 pub fn follows_source_of(key: &str, is_standby: bool) -> bool {
     follows_source(key) || (is_standby && key == DELETE_PROTECTION)
 }
@@ -96,14 +104,17 @@ pub fn is_about_tiering(key: &str) -> bool {
 pub struct MirrorOptions {
     /// The bootstrap addresses of the source, each as `HOST:PORT`.
     pub source: Vec<String>,
-    /// The names of the topics to mirror. If `topics` and `patterns` are both empty, the mirror selects all non-internal topics.
-    /// In that case, an ordinary mirror (not a standby) also skips names that start with `__`.
+    /// The names of the topics to mirror. If `topics` and `patterns` are both empty, the mirror
+    /// selects all non-internal topics. In that case, an ordinary mirror (not a standby) also skips
+    /// names that start with `__`.
     pub topics: Vec<String>,
-    /// Regular expressions that select topics to mirror, in addition to `topics`. An expression must match the whole topic name.
+    /// Regular expressions that select topics to mirror, in addition to `topics`. An expression
+    /// must match the whole topic name.
     pub patterns: Vec<String>,
     /// Regular expressions for the topics to leave out.
     pub exclude: Vec<String>,
-    /// Regular expressions for the groups whose offsets are copied. An empty list selects all groups.
+    /// Regular expressions for the groups whose offsets are copied. An empty list selects all
+    /// groups.
     pub groups: Vec<String>,
     pub copy_groups: bool,
     pub copy_acls: bool,
@@ -114,12 +125,14 @@ pub struct MirrorOptions {
     pub replication_factor: Option<i16>,
     /// How often topics, settings, offsets, ACLs and quotas are compared with the source.
     pub sync_interval_ms: u64,
-    /// Whether to keep mirroring a compacted topic even if the source may have removed tombstones before they were copied.
+    /// Whether to keep mirroring a compacted topic even if the source may have removed tombstones
+    /// before they were copied.
     pub allow_missed_deletes: bool,
 }
 
-/// The TLS stores and the password with which a mirror connects to its source cluster, as serialised by ottla's Kafka client. The value
-/// must never appear in logs or other output (invariant A3).
+/// The TLS stores and the password with which a mirror connects to its source cluster, as
+/// serialised by ottla's Kafka client. The value must never appear in logs or other output
+/// (invariant A3).
 #[derive(
     Clone,
     Default,
@@ -134,7 +147,8 @@ pub struct MirrorOptions {
 pub struct SourceSecret(pub String);
 
 impl SourceSecret {
-    /// Whether the credentials refer to an external secret or use OAUTHBEARER. Both require feature level 16.
+    /// Whether the credentials refer to an external secret or use OAUTHBEARER. Both require feature
+    /// level 16.
     pub fn is_version_2(&self) -> bool {
         self.0.ends_with(r#","version":2}"#)
     }
@@ -163,8 +177,8 @@ pub enum MirrorState {
     Running,
     /// The mirror copies nothing, but still measures its lag.
     Paused,
-    /// All of the mirror's topics were promoted (made writable). The mirror copies nothing, and only checks whether the source cluster
-    /// has received records since the promotion.
+    /// All of the mirror's topics were promoted (made writable). The mirror copies nothing, and
+    /// only checks whether the source cluster has received records since the promotion.
     Promoted,
 }
 
@@ -173,21 +187,24 @@ pub enum MirrorState {
 pub struct Mirror {
     pub options: MirrorOptions,
     pub secret: SourceSecret,
-    /// The id that the source had when the mirror was created. Nothing is copied from a cluster with another id.
+    /// The id that the source had when the mirror was created. Nothing is copied from a cluster
+    /// with another id.
     pub source_cluster: String,
     pub state: MirrorState,
-    /// The sorted names of the topics that were promoted (made writable). The mirror does not recreate such a topic if it is deleted.
+    /// The sorted names of the topics that were promoted (made writable). The mirror does not
+    /// recreate such a topic if it is deleted.
     pub promoted: Vec<String>,
-    /// The ACLs that this mirror has created, sorted. An ordinary mirror never removes any other ACL. A standby's mirror manages all ACLs.
+    /// The ACLs that this mirror has created, sorted. An ordinary mirror never removes any other
+    /// ACL. A standby's mirror manages all ACLs.
     pub acls: Vec<Acl>,
-    /// The quotas that this mirror has set. The mirror changes or removes no other quotas, unless this cluster is a standby (an exact,
-    /// read-only copy of the source cluster).
+    /// The quotas that this mirror has set. The mirror changes or removes no other quotas, unless
+    /// this cluster is a standby (an exact, read-only copy of the source cluster).
     pub quotas: Vec<(QuotaEntity, QuotaKey, QuotaValue)>,
 }
 
 impl Mirror {
-    /// Whether the ACL names exactly one topic, and that topic has been promoted (is no longer mirrored). The mirror no longer syncs such
-    /// an ACL with the source cluster.
+    /// Whether the ACL names exactly one topic, and that topic has been promoted (is no longer
+    /// mirrored). The mirror no longer syncs such an ACL with the source cluster.
     pub fn has_released(&self, acl: &Acl) -> bool {
         (acl.resource_type, acl.pattern_type) == (ResourceType::Topic, PatternType::Literal)
             && self.promoted.binary_search(&acl.name).is_ok()
@@ -198,16 +215,20 @@ impl Mirror {
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MirroredTopic {
     /// The mirror's name, or one of two placeholders:
-    /// - [`NO_MIRROR`], for a topic from a backup, and for a promoted topic whose mirror was deleted;
-    /// - `FORMER_MIRROR`, for a standby's copy that the mirror has deleted, or that was undeleted under a new name.
+    /// - [`NO_MIRROR`], for a topic from a backup, and for a promoted topic whose mirror was
+    ///   deleted;
+    /// - `FORMER_MIRROR`, for a standby's copy that the mirror has deleted, or that was undeleted
+    ///   under a new name.
     pub mirror: String,
     /// The topic's id in the source cluster, or in the backup.
     pub source_id: [u8; 16],
     pub phase: Phase,
-    /// The time as of which this copy of the topic is taken to be complete, in milliseconds since 1970.
+    /// The time as of which this copy of the topic is taken to be complete, in milliseconds
+    /// since 1970.
     ///
-    /// - For a mirrored topic, the source keeps every tombstone that the copy still needs until this time plus `delete.retention.ms`. The
-    ///   mirror advances the time as it catches up, but only for compacted topics.
+    /// - For a mirrored topic, the source keeps every tombstone that the copy still needs until
+    ///   this time plus `delete.retention.ms`. The mirror advances the time as it catches up, but
+    ///   only for compacted topics.
     /// - For a topic that was restored from a backup, this is the backup's timestamp.
     pub complete_at: i64,
     pub stops: Vec<Stop>,
@@ -227,7 +248,8 @@ impl MirroredTopic {
         !matches!(self.phase, Phase::Promoted(_))
     }
 
-    /// The details of the promotion that makes the topic writable. `None` until a promotion has become irreversible.
+    /// The details of the promotion that makes the topic writable. `None` until a promotion has
+    /// become irreversible.
     pub const fn promotion(&self) -> Option<&Promotion> {
         match &self.phase {
             Phase::Aborting(promotion) | Phase::Promoted(promotion) => Some(promotion),
@@ -236,26 +258,29 @@ impl MirroredTopic {
     }
 }
 
-/// The phase of a mirrored topic, which determines who may write to the topic. A phase change starts a new leader epoch in all partitions.
+/// The phase of a mirrored topic, which determines who may write to the topic. A phase change
+/// starts a new leader epoch in all partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum Phase {
-    /// Records are copied from the source cluster or from a backup. Clients cannot write to the topic.
+    /// Records are copied from the source cluster or from a backup. Clients cannot write to the
+    /// topic.
     Following,
-    /// All writes are stopped, so that the log end offsets stay fixed while the topic is promoted (made writable) or the mirror's
-    /// direction is reversed. Each attempt at a promotion stores a random number here, by which it can tell whether it was the one that
-    /// froze the topic.
+    /// All writes are stopped, so that the log end offsets stay fixed while the topic is promoted
+    /// (made writable) or the mirror's direction is reversed. Each attempt at a promotion stores a
+    /// random number here, by which it can tell whether it was the one that froze the topic.
     ///
-    /// A restore from a backup also uses this phase, until it has stored the consumer groups' offsets.
+    /// A restore from a backup also uses this phase, until it has stored the consumer groups'
+    /// offsets.
     Frozen(u64),
-    /// The topic is being promoted by force, so that clients can write to it. Abort markers are being written for the mirrored
-    /// transactions that are still open.
+    /// The topic is being promoted by force, so that clients can write to it. Abort markers are
+    /// being written for the mirrored transactions that are still open.
     Aborting(Promotion),
     /// The topic was promoted, and clients write to it.
     Promoted(Promotion),
 }
 
-/// Describes a topic's promotion, which ends its mirroring and makes it writable. This includes the boundary between the mirrored
-/// records and those written locally.
+/// Describes a topic's promotion, which ends its mirroring and makes it writable. This includes the
+/// boundary between the mirrored records and those written locally.
 #[derive(
     Clone,
     Debug,
@@ -273,15 +298,17 @@ pub struct Promotion {
     pub forced: bool,
     /// For each partition, the offset after the last mirrored record.
     pub end_offsets: Vec<i64>,
-    /// The first leader epoch after mirroring ended. Batches with a lower epoch were mirrored, and all other batches were written locally.
+    /// The first leader epoch after mirroring ended. Batches with a lower epoch were mirrored, and
+    /// all other batches were written locally.
     pub first_epoch: i32,
-    /// The mirrored batches may use producer ids below this value. To avoid reusing them, the promotion raises this cluster's next
-    /// producer id to at least this value.
+    /// The mirrored batches may use producer ids below this value. To avoid reusing them, the
+    /// promotion raises this cluster's next producer id to at least this value.
     pub first_producer_id: i64,
     pub aborted: Vec<OpenTransaction>,
 }
 
-/// A mirrored transaction that is still open in a local partition, because its marker has not been copied from the source cluster.
+/// A mirrored transaction that is still open in a local partition, because its marker has not been
+/// copied from the source cluster.
 #[derive(
     Clone,
     Copy,
@@ -302,23 +329,27 @@ pub struct OpenTransaction {
     pub first_offset: i64,
 }
 
-/// A partition that the mirror has stopped copying, because continuing could make it differ from the source.
+/// A partition that the mirror has stopped copying, because continuing could make it differ from
+/// the source.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Stop {
     pub partition: i32,
     pub reason: String,
 }
 
-/// Where the logs of both clusters stood when a topic's mirroring direction was reversed. The local topic used to be the source, and now
-/// copies from the other cluster.
+/// Where the logs of both clusters stood when a topic's mirroring direction was reversed. The local
+/// topic used to be the source, and now copies from the other cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Reversal {
-    /// For each partition, the offset up to which both clusters have the same records. These were the end offsets of the other cluster's
-    /// copy when that copy was made writable ([`Promotion::end_offsets`]).
+    /// For each partition, the offset up to which both clusters have the same records. These were
+    /// the end offsets of the other cluster's copy when that copy was made writable
+    /// ([`Promotion::end_offsets`]).
     pub shared_ends: Vec<i64>,
-    /// The first leader epoch in which the other cluster wrote records of its own (its [`Promotion::first_epoch`]).
+    /// The first leader epoch in which the other cluster wrote records of its own (its
+    /// [`Promotion::first_epoch`]).
     pub first_epoch: i32,
-    /// The log end offset of each local partition at the time when the direction of mirroring was reversed.
+    /// The log end offset of each local partition at the time when the direction of mirroring was
+    /// reversed.
     pub own_ends: Vec<i64>,
 }
 
@@ -331,14 +362,14 @@ pub struct SourceTopic {
     pub leader_epoch: i32,
     /// The config overrides that make the local topic behave like the source's.
     pub settings: Vec<(String, String)>,
-    /// The topic's initial state, if the topic is new to the mirror. If the state's `reversal` is set, the mirror takes over the existing
-    /// local topic instead of creating a topic.
+    /// The topic's initial state, if the topic is new to the mirror. If the state's `reversal` is
+    /// set, the mirror takes over the existing local topic instead of creating a topic.
     pub first_state: Option<MirroredTopic>,
 }
 
 impl SourceTopic {
-    /// Whether the leader epochs of `local` must be raised to stay well above the source's. That is the case if any local partition is less
-    /// than `EPOCH_MARGIN / 2` epochs ahead of the source.
+    /// Whether the leader epochs of `local` must be raised to stay well above the source's. That is
+    /// the case if any local partition is less than `EPOCH_MARGIN / 2` epochs ahead of the source.
     pub fn is_near_epochs_of(&self, local: &TopicImage) -> bool {
         local.partitions().any(|(_, it)| {
             is_below_source_epoch_plus_margin(it.leader_epoch.get(), self.leader_epoch)
@@ -347,15 +378,18 @@ impl SourceTopic {
 
     /// Merges `self.settings` into the `local` overrides of an existing topic.
     ///
-    /// - A setting for which `follows_source` is true gets its value from `self.settings`, or is removed if it is absent there.
+    /// - A setting for which `follows_source` is true gets its value from `self.settings`, or is
+    ///   removed if it is absent there.
     /// - Tiered storage settings in `self.settings` replace the local values.
-    /// - The rest of `self.settings` is applied only if the topic is new to the mirror (`first_state` is set).
+    /// - The rest of `self.settings` is applied only if the topic is new to the mirror
+    ///   (`first_state` is set).
     pub fn settings_over(&self, local: &Overrides) -> Overrides {
         self.settings_of_copy(local, false)
     }
 
-    /// Returns the local topic's settings after the source's settings are applied to `local`, by the rules of `settings_over`.
-    /// If `is_standby` is set, `delete.protection` is also taken from the source.
+    /// Returns the local topic's settings after the source's settings are applied to `local`, by
+    /// the rules of `settings_over`. If `is_standby` is set, `delete.protection` is also taken from
+    /// the source.
     pub fn settings_of_copy(&self, local: &Overrides, is_standby: bool) -> Overrides {
         let follows = |key: &str| follows_source_of(key, is_standby);
         let mut settings = local.clone();
@@ -375,15 +409,17 @@ impl SourceTopic {
 /// A change to one mirror, which a broker sends to the controller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MirrorChange {
-    /// The hash of the mirror metadata ([`revision`](crate::image::MirrorsImage::revision)) that the broker saw when it prepared this
-    /// change. The controller refuses the change if the hash is different by now.
+    /// The hash of the mirror metadata ([`revision`](crate::image::MirrorsImage::revision)) that
+    /// the broker saw when it prepared this change. The controller refuses the change if the hash
+    /// is different by now.
     pub revision: u64,
     /// The mirror's new state, or `None` to leave it unchanged.
     pub mirror: Option<Mirror>,
     pub is_removal: bool,
     /// The topics to create, or to bring in line with the source.
     pub topics: Vec<SourceTopic>,
-    /// The new state of mirrored topics, each with the topic's id in this cluster (not in the source cluster).
+    /// The new state of mirrored topics, each with the topic's id in this cluster (not in the
+    /// source cluster).
     pub states: Vec<([u8; 16], MirroredTopic)>,
     pub validate_only: bool,
     #[rkyv(with = rkyv::with::Skip)]
@@ -397,16 +433,17 @@ pub struct MirrorChange {
 pub struct Addition {
     /// The mirror's history, if it changes.
     pub history: Option<MirrorHistory>,
-    /// The ids of the topics to delete, but to keep restorable even if the cluster normally purges deleted topics at once. They are deleted
-    /// before the change creates or updates any topic. If [`MirrorChange::follows_deletions`], they are deleted like any other topic.
+    /// The ids of the topics to delete, but to keep restorable even if the cluster normally purges
+    /// deleted topics at once. They are deleted before the change creates or updates any topic. If
+    /// [`MirrorChange::follows_deletions`], they are deleted like any other topic.
     pub keep: Vec<[u8; 16]>,
     /// The time at which the topics in `keep` are deleted, in milliseconds since 1970.
     pub now_ms: i64,
 }
 
 impl MirrorChange {
-    /// Encodes the change for an `UpdateMirror` request. A change that is too large to encode causes no error here, but the recipient
-    /// will fail to decode the returned bytes.
+    /// Encodes the change for an `UpdateMirror` request. A change that is too large to encode
+    /// causes no error here, but the recipient will fail to decode the returned bytes.
     pub fn encode(&self) -> Vec<u8> {
         if self.standby != StandbyChange::default() {
             let all = (self.clone(), self.addition.clone(), self.standby.clone());

@@ -2,15 +2,16 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-/// A node's roles and voting status. No record is stored for the default case: a node that is listed in `--peers`, is both broker and
-/// controller, and has `Seat::Automatic`.
+/// A node's roles and voting status. No record is stored for the default case: a node that is
+/// listed in `--peers`, is both broker and controller, and has `Seat::Automatic`.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct NodeRecord {
     /// Whether the node registers as a broker.
     pub is_broker: bool,
     /// Whether the node may vote in the quorum.
     pub is_controller: bool,
-    /// Whether the node was added to a running cluster: with `--join`, or with a `--peers` list that names only other nodes.
+    /// Whether the node was added to a running cluster: with `--join`, or with a `--peers` list
+    /// that names only other nodes.
     pub has_joined: bool,
     /// The rack of a node that is not a broker. A broker's rack is in its registration.
     pub rack: Option<String>,

@@ -1,8 +1,9 @@
 //! Shares the latest image with all threads of the process, and notifies subscribers of changes.
 //!
 //! - Reading the image takes no lock, and the returned image never changes.
-//! - A subscriber receives updates in order. If the subscriber falls behind, it receives the net effect of several log entries as one
-//!   delta. There is no queue, so a slow subscriber neither builds up a backlog nor delays the quorum.
+//! - A subscriber receives updates in order. If the subscriber falls behind, it receives the net
+//!   effect of several log entries as one delta. There is no queue, so a slow subscriber neither
+//!   builds up a backlog nor delays the quorum.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,7 +52,8 @@ impl Publisher {
         self.current.load_full()
     }
 
-    /// Borrows the latest image for brief use on this thread. This is cheaper than [`Publisher::image`].
+    /// Borrows the latest image for brief use on this thread. This is cheaper than
+    /// [`Publisher::image`].
     pub fn load(&self) -> arc_swap::Guard<Arc<MetadataImage>> {
         self.current.load()
     }
@@ -68,14 +70,16 @@ impl Publisher {
         self.version.subscribe()
     }
 
-    /// Waits until the latest image has reached `version`. Returns false if the timeout `patience` expires first.
+    /// Waits until the latest image has reached `version`. Returns false if the timeout `patience`
+    /// expires first.
     pub async fn reached(&self, version: ImageVersion, patience: Duration) -> bool {
         let mut versions = self.version.subscribe();
         let reached = versions.wait_for(|current| *current >= version);
         matches!(tokio::time::timeout(patience, reached).await, Ok(Ok(_)))
     }
 
-    /// Subscribes to changes. The first update contains the whole current image, as a delta from an empty one.
+    /// Subscribes to changes. The first update contains the whole current image, as a delta from an
+    /// empty one.
     pub fn subscribe(&self) -> Subscription {
         let mut version = self.version.subscribe();
         version.mark_changed();
@@ -88,13 +92,14 @@ impl Publisher {
 }
 
 impl Subscription {
-    /// Waits for the next update. Returns `None` once all clones of the `Publisher` are dropped. This method is cancel safe.
+    /// Waits for the next update. Returns `None` once all clones of the `Publisher` are dropped.
+    /// This method is cancel safe.
     pub async fn next(&mut self) -> Option<Published> {
         loop {
             self.version.changed().await.ok()?;
             let image = self.current.load_full();
-            // Skip an image that was already delivered. `publish` stores an image before it sends the notification, so the previous call
-            // of `next` may already have loaded this image.
+            // Skip an image that was already delivered. `publish` stores an image before it sends
+            // the notification, so the previous call of `next` may already have loaded this image.
             if Arc::ptr_eq(&image, &self.seen) {
                 continue;
             }

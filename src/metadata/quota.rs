@@ -1,4 +1,5 @@
-//! The entities, keys and values of client quotas. The names are the same as in Kafka. Pure: it uses no I/O and no clock.
+//! The entities, keys and values of client quotas. The names are the same as in Kafka. Pure: it
+//! uses no I/O and no clock.
 //!
 //! These types are part of metadata format version 4, so their variants must keep their order.
 
@@ -9,7 +10,8 @@ pub const USER: &str = "user";
 pub const CLIENT_ID: &str = "client-id";
 pub const IP: &str = "ip";
 
-/// Names a specific user, client id or IP address. `Default` stands for every user, client id or address that has no quota of its own.
+/// Names a specific user, client id or IP address. `Default` stands for every user, client id or
+/// address that has no quota of its own.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Archive, Serialize, Deserialize)]
 pub enum EntityName {
     Default,
@@ -74,7 +76,8 @@ impl std::fmt::Display for QuotaEntity {
     }
 }
 
-/// The quantity that a quota limits. `ControllerMutationRate` applies to the whole cluster, and the others to each broker separately.
+/// The quantity that a quota limits. `ControllerMutationRate` applies to the whole cluster, and the
+/// others to each broker separately.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Archive, Serialize, Deserialize,
 )]
@@ -115,7 +118,8 @@ impl QuotaKey {
     }
 }
 
-/// A quota's limit: a finite `f64` above zero. It is stored as a bit pattern, so that metadata records can be compared exactly.
+/// A quota's limit: a finite `f64` above zero. It is stored as a bit pattern, so that metadata
+/// records can be compared exactly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct QuotaValue(u64);
 

@@ -1,15 +1,18 @@
-//! Ranks the replicas of a partition by their logs, for the controller's unclean recovery and for `ottla partition elect`. Pure: it uses no
-//! I/O and no clock.
+//! Ranks the replicas of a partition by their logs, for the controller's unclean recovery and for
+//! `ottla partition elect`. Pure: it uses no I/O and no clock.
 //!
-//! Logs are ranked by their last leader epoch, and then by their end offset. Among equal logs, intact ones come first.
+//! Logs are ranked by their last leader epoch, and then by their end offset. Among equal logs,
+//! intact ones come first.
 //!
-//! A *member* is a replica that was last known to hold all acknowledged records. A log that conflicts with a member's log ranks lower,
-//! regardless of its epoch and length, in these cases:
+//! A *member* is a replica that was last known to hold all acknowledged records. A log that
+//! conflicts with a member's log ranks lower, regardless of its epoch and length, in these cases:
 //!
-//! - It belongs to a non-member, and diverges from the best member's log. Its diverging records were never committed, even if they have
-//!   a higher epoch than the member's. (A still later leader can commit the member's older records without appending any of its own.)
-//! - It diverges from any member's log below that member's high watermark, for example after a restore from a disk snapshot. This rule is
-//!   ignored if it would apply to every member, which can happen while the direction of a mirror is reversed.
+//! - It belongs to a non-member, and diverges from the best member's log. Its diverging records
+//!   were never committed, even if they have a higher epoch than the member's. (A still later
+//!   leader can commit the member's older records without appending any of its own.)
+//! - It diverges from any member's log below that member's high watermark, for example after a
+//!   restore from a disk snapshot. This rule is ignored if it would apply to every member, which
+//!   can happen while the direction of a mirror is reversed.
 
 use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -32,12 +35,14 @@ pub struct Candidate<'a> {
     pub is_in_doubt: bool,
     /// Whether the replica was last known to hold all acknowledged records.
     pub is_member: bool,
-    /// Whether the replica's broker accepts new leaderships. This only breaks ties between equal logs.
+    /// Whether the replica's broker accepts new leaderships. This only breaks ties between equal
+    /// logs.
     pub is_wanted: bool,
 }
 
 impl<'a> Candidate<'a> {
-    /// Creates a candidate with all flags false. `epochs` holds the start offsets of the log's latest leader epochs.
+    /// Creates a candidate with all flags false. `epochs` holds the start offsets of the log's
+    /// latest leader epochs.
     pub const fn new(
         last_epoch: Option<LeaderEpoch>,
         epochs: &'a [EpochEntry],
@@ -56,30 +61,34 @@ impl<'a> Candidate<'a> {
         }
     }
 
-    /// Whether the log is undamaged, has no epoch above the partition's `leader_epoch`, and is not suspected of having lost its tail.
+    /// Whether the log is undamaged, has no epoch above the partition's `leader_epoch`, and is not
+    /// suspected of having lost its tail.
     pub fn is_sound(&self, leader_epoch: LeaderEpoch) -> bool {
         self.is_intact_with_last_epoch_at_most(leader_epoch) && !self.is_in_doubt
     }
 
-    /// Whether the log's epochs can be trusted: the log is intact, and its last epoch is at most the partition's `leader_epoch`.
+    /// Whether the log's epochs can be trusted: the log is intact, and its last epoch is at most
+    /// the partition's `leader_epoch`.
     fn is_intact_with_last_epoch_at_most(&self, leader_epoch: LeaderEpoch) -> bool {
         self.is_intact && self.has_last_epoch_at_most(leader_epoch)
     }
 
-    /// Whether the log's last epoch is at most the partition's `leader_epoch`. A higher epoch can only come from damaged bytes.
+    /// Whether the log's last epoch is at most the partition's `leader_epoch`. A higher epoch can
+    /// only come from damaged bytes.
     fn has_last_epoch_at_most(&self, leader_epoch: LeaderEpoch) -> bool {
         self.last_epoch <= Some(leader_epoch)
     }
 
-    /// Whether both logs have the same leader epoch just below the offset `end`, and hence the same records up to `end`. Returns `None` if
-    /// either log has no known epoch that starts below `end`.
+    /// Whether both logs have the same leader epoch just below the offset `end`, and hence the same
+    /// records up to `end`. Returns `None` if either log has no known epoch that starts below
+    /// `end`.
     pub fn agrees_below(&self, other: &Self, end: Offset) -> Option<bool> {
         let epoch = |log: &Self| Some(log.epochs.iter().rfind(|it| it.start < end)?.epoch);
         Some(epoch(self)? == epoch(other)?)
     }
 
-    /// Whether this log's leader epochs contradict those of `member` below the offset `end`. `member` is the log of a replica that was
-    /// last known to hold all acknowledged records.
+    /// Whether this log's leader epochs contradict those of `member` below the offset `end`.
+    /// `member` is the log of a replica that was last known to hold all acknowledged records.
     fn epochs_diverge_below_offset(&self, member: &Self, end: Offset) -> bool {
         let is_later = |it: &EpochEntry| Some(it.epoch) > member.last_epoch && it.start < end;
         self.epochs.iter().any(is_later)
@@ -87,8 +96,9 @@ impl<'a> Candidate<'a> {
     }
 }
 
-/// Returns the key of the candidate with the most complete log. The first candidate wins a tie. `leader_epoch` is the partition's
-/// current leader epoch. `awaits_survivors` says that the partition has had no leader since an import, a restore or a quorum recovery.
+/// Returns the key of the candidate with the most complete log. The first candidate wins a tie.
+/// `leader_epoch` is the partition's current leader epoch. `awaits_survivors` says that the
+/// partition has had no leader since an import, a restore or a quorum recovery.
 pub fn most_complete<K: Copy>(
     candidates: &[(K, Candidate<'_>)],
     leader_epoch: LeaderEpoch,
@@ -96,20 +106,23 @@ pub fn most_complete<K: Copy>(
 ) -> Option<K> {
     let extent = |log: &Candidate<'_>| (log.last_epoch, log.log_end);
     let logs = candidates.iter().map(|(_, log)| log);
-    // Choose the reference logs (`witnesses`), against which all candidates are compared. They belong to the replicas that were last known
-    // to hold all acknowledged records (`members`). Damaged and empty logs are left out, because they may have lost their leader epochs.
+    // Choose the reference logs (`witnesses`), against which all candidates are compared. They
+    // belong to the replicas that were last known to hold all acknowledged records (`members`).
+    // Damaged and empty logs are left out, because they may have lost their leader epochs.
     let members =
         logs.filter(|it| it.is_member && it.is_intact_with_last_epoch_at_most(leader_epoch));
     let (witnesses, emptied): (Vec<_>, Vec<_>) = members.partition(|it| it.last_epoch.is_some());
     let best_member = witnesses.iter().max_by_key(|log| extent(log));
-    // A log that was reset, or emptied by retention, has no leader epoch by which to rank it. Its high watermark still shows which
-    // offsets the partition has used. `reached` is the highest such high watermark. A log that ends below `reached` ranks lower,
-    // because electing its replica would reuse offsets.
+    // A log that was reset, or emptied by retention, has no leader epoch by which to rank it. Its
+    // high watermark still shows which offsets the partition has used. `reached` is the highest
+    // such high watermark. A log that ends below `reached` ranks lower, because electing its
+    // replica would reuse offsets.
     let reached = emptied.iter().map(|it| it.high_watermark).max();
     let reached = reached.unwrap_or_default();
-    // Prefer the `members` (the replicas last known to hold all acknowledged records) even over a longer log if two conditions hold:
-    // the partition has had no leader since an import, a restore or a quorum recovery, and a member's log was emptied.
-    // The reason is that in a partition imported from Kafka, the longer log may hold uncommitted records.
+    // Prefer the `members` (the replicas last known to hold all acknowledged records) even over a
+    // longer log if two conditions hold: the partition has had no leader since an import, a restore
+    // or a quorum recovery, and a member's log was emptied. The reason is that in a partition
+    // imported from Kafka, the longer log may hold uncommitted records.
     let needs_member = awaits_survivors && reached > Offset::ZERO;
     let is_contradicted = |log: &Candidate<'_>| {
         witnesses
@@ -117,7 +130,8 @@ pub fn most_complete<K: Copy>(
             .any(|it| log.epochs_diverge_below_offset(it, it.high_watermark))
     };
     let has_credible_member = witnesses.iter().any(|it| !is_contradicted(it));
-    // Iterate in reverse so that the first candidate wins a tie, because `max_by_key` returns the last of equal elements.
+    // Iterate in reverse so that the first candidate wins a tie, because `max_by_key` returns the
+    // last of equal elements.
     let best = candidates.iter().rev().max_by_key(|(_, log)| {
         let has_abandoned_epoch = (has_credible_member && is_contradicted(log))
             || (!log.is_member
@@ -155,8 +169,9 @@ mod tests {
         }
     }
 
-    /// Regression: a replica that was far behind was elected, because the two up-to-date replicas disqualified each other. Their logs
-    /// differed because only one log had been truncated when a mirror's direction was reversed.
+    /// Regression: a replica that was far behind was elected, because the two up-to-date replicas
+    /// disqualified each other. Their logs differed because only one log had been truncated when a
+    /// mirror's direction was reversed.
     #[test]
     fn up_to_date_replicas_with_diverging_logs_still_outrank_a_shorter_log() {
         let epoch = |it| LeaderEpoch::from_wire(it).unwrap();

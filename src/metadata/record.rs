@@ -1,12 +1,17 @@
-//! Metadata records, and the encoding of the entries that carry them in the quorum's log. Pure: it uses no I/O and no clock.
+//! Metadata records, and the encoding of the entries that carry them in the quorum's log. Pure: it
+//! uses no I/O and no clock.
 //!
-//! A record, also called a *fact*, states the result of a decision rather than the command behind it, so every release replays it
-//! identically. An entry consists of a 16-byte header (magic, format version, checksum, length) and an rkyv archive. The archive holds the
-//! records and the image version on which they are based. See docs/formats/metadata.md for the layout.
+//! A record, also called a *fact*, states the result of a decision rather than the command behind
+//! it, so every release replays it identically. An entry consists of a 16-byte header (magic,
+//! format version, checksum, length) and an rkyv archive. The archive holds the records and the
+//! image version on which they are based. See docs/formats/metadata.md for the layout.
 //!
-//! - The types here belong to the newest format version, and those in `v1` to the first. A released format never changes.
-//! - Entries are written in the format version that equals the cluster's feature level, so the oldest node can read them.
-//! - Decoding never panics. Bytes from a disk are treated as untrusted, like input from the network (invariant W1).
+//! - The types here belong to the newest format version, and those in `v1` to the first. A released
+//!   format never changes.
+//! - Entries are written in the format version that equals the cluster's feature level, so the
+//!   oldest node can read them.
+//! - Decoding never panics. Bytes from a disk are treated as untrusted, like input from the network
+//!   (invariant W1).
 
 pub(super) mod v1;
 
@@ -25,14 +30,17 @@ use crate::remote::{BackupRef, RemoteLog, RemoteStore, StoreHistory};
 const MAGIC: [u8; 4] = *b"OTME";
 const HEADER_SIZE: usize = 16;
 
-/// The name of the cluster-wide feature whose level determines which format versions the nodes may write.
+/// The name of the cluster-wide feature whose level determines which format versions the nodes may
+/// write.
 pub const FEATURE: &str = "ottla.version";
 /// The lowest level of [`FEATURE`] that this release supports.
 pub const FEATURE_MIN: u16 = 1;
-/// The highest feature level that this release supports. It is also the newest format version of entries and snapshots.
+/// The highest feature level that this release supports. It is also the newest format version of
+/// entries and snapshots.
 pub const FEATURE_MAX: u16 = Feature::ALL[Feature::ALL.len() - 1].level();
 
-// The `*_SINCE` constants are kept only because they are public API. Do not add such a constant for a new feature: use `Feature::level`.
+// The `*_SINCE` constants are kept only because they are public API. Do not add such a constant for
+// a new feature: use `Feature::level`.
 pub const GROUP_CONFIGS_SINCE: u16 = Feature::GroupConfigs.level();
 pub const LARGE_ENTRIES_SINCE: u16 = Feature::LargeEntries.level();
 pub const REASSIGNMENTS_SINCE: u16 = Feature::Reassignments.level();
@@ -54,7 +62,8 @@ pub const SHARE_RETRIES_SINCE: u16 = Feature::ShareRetries.level();
 pub const SCHEMAS_SINCE: u16 = Feature::Schemas.level();
 pub const HANDOVERS_SINCE: u16 = Feature::Handovers.level();
 
-/// One change to the metadata. Ids and epochs are stored as plain values, which the image converts when it applies the record.
+/// One change to the metadata. Ids and epochs are stored as plain values, which the image converts
+/// when it applies the record.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum Record {
     /// Sets the cluster's level of a feature.
@@ -109,20 +118,24 @@ pub enum Record {
     },
     /// Records that all producer ids below `next` are taken.
     ProducerIds {
-        /// The broker that received this block of producer ids. It is a dummy value if the record only skips ids, as in an import.
+        /// The broker that received this block of producer ids. It is a dummy value if the record
+        /// only skips ids, as in an import.
         broker: i32,
-        /// The epoch of `broker`, or a dummy value. This field is ignored when the record is applied.
+        /// The epoch of `broker`, or a dummy value. This field is ignored when the record is
+        /// applied.
         broker_epoch: i64,
         /// The lowest id that has not been allocated.
         next: i64,
     },
-    /// Sets or removes a user's credential for one SCRAM mechanism. Added in format version 4, like `Administrator`, `Acl` and `Quota`.
+    /// Sets or removes a user's credential for one SCRAM mechanism. Added in format version 4, like
+    /// `Administrator`, `Acl` and `Quota`.
     Credential {
         user: String,
         hash: ScramHash,
         credential: Option<Credential>,
     },
-    /// Sets or clears the name of the first administrator, the super user that is created from the nodes' settings.
+    /// Sets or clears the name of the first administrator, the super user that is created from the
+    /// nodes' settings.
     Administrator { user: Option<String> },
     /// Adds or removes an ACL.
     Acl { acl: Acl, is_present: bool },
@@ -132,7 +145,8 @@ pub enum Record {
         key: QuotaKey,
         value: Option<QuotaValue>,
     },
-    /// Records that a new leader may lack committed records, for example after an unclean election. Added in format version 7.
+    /// Records that a new leader may lack committed records, for example after an unclean election.
+    /// Added in format version 7.
     UncleanElection {
         /// The topic.
         topic: [u8; 16],
@@ -141,7 +155,8 @@ pub enum Record {
         /// The leader epoch that the election began.
         leader_epoch: i32,
     },
-    /// Deletes a topic, but keeps its partitions and configs for a restore. Added in format version 8, like the next three variants.
+    /// Deletes a topic, but keeps its partitions and configs for a restore. Added in format version
+    /// 8, like the next three variants.
     TopicDeletion {
         /// The topic.
         id: [u8; 16],
@@ -151,10 +166,11 @@ pub enum Record {
         deleted_at: i64,
         /// When the controller will purge the topic, in milliseconds since 1970.
         kept_until: i64,
-        /// The next unused broker epoch at the time of the deletion. A broker with a lower epoch has not restarted since the deletion.
+        /// The next unused broker epoch at the time of the deletion. A broker with a lower epoch
+        /// has not restarted since the deletion.
         next_broker_epoch: i64,
-        /// The lowest producer id that was still unallocated at the time of the deletion. The producers that had written to the topic
-        /// by then have lower ids.
+        /// The lowest producer id that was still unallocated at the time of the deletion. The
+        /// producers that had written to the topic by then have lower ids.
         next_producer_id: i64,
     },
     /// Restores a topic that was deleted but not yet purged.
@@ -168,10 +184,11 @@ pub enum Record {
     TopicPurge {
         /// The topic.
         id: [u8; 16],
-        /// The time of the purge, in milliseconds since 1970, to be kept in the image's history of deletions. If this is `None`, the
-        /// topic's entry in that history is removed instead.
+        /// The time of the purge, in milliseconds since 1970, to be kept in the image's history of
+        /// deletions. If this is `None`, the topic's entry in that history is removed instead.
         ///
-        /// For a topic that has already been restored or purged, this must be `None`. The record then removes only the history entry.
+        /// For a topic that has already been restored or purged, this must be `None`. The record
+        /// then removes only the history entry.
         purged_at: Option<i64>,
     },
     /// Stores the outcome of a transaction that ended after one of its topics was deleted.
@@ -180,7 +197,8 @@ pub enum Record {
         topic: [u8; 16],
         /// The producer.
         producer_id: i64,
-        /// The commit or abort marker that has yet to be written to the topic's logs. `None` records that it has been written.
+        /// The commit or abort marker that has yet to be written to the topic's logs. `None`
+        /// records that it has been written.
         marker: Option<DeferredMarker>,
     },
     /// Sets a node's roles and voting status. Added in format version 9.
@@ -206,7 +224,8 @@ pub enum Record {
         /// The mirror's new state, or `None` to remove the mirror.
         value: Option<Box<Mirror>>,
     },
-    /// Sets the state of a mirrored or promoted topic. A deleted topic keeps this state until it is purged. Added in format version 10.
+    /// Sets the state of a mirrored or promoted topic. A deleted topic keeps this state until it is
+    /// purged. Added in format version 10.
     MirroredTopic {
         /// The topic.
         topic: [u8; 16],
@@ -215,8 +234,8 @@ pub enum Record {
     },
     /// Sets the state of the cluster's directory in the object store.
     RemoteStore(Box<RemoteStore>),
-    /// Sets the metadata about a tiered partition's records in the object store. They are removed from the image when the topic is purged
-    /// or stops being tiered.
+    /// Sets the metadata about a tiered partition's records in the object store. They are removed
+    /// from the image when the topic is purged or stops being tiered.
     RemoteLog {
         topic: [u8; 16],
         partition: i32,
@@ -227,26 +246,31 @@ pub enum Record {
         moment_ms: i64,
         value: Option<Box<BackupRef>>,
     },
-    /// Stores a piece of operational state, for example that a broker is slow and should not lead. Added in format version 14.
+    /// Stores a piece of operational state, for example that a broker is slow and should not lead.
+    /// Added in format version 14.
     Condition(Box<crate::image::Condition>),
-    /// Sets the state used to detect that a clone of this cluster has written to the object store. Added in format version 15.
+    /// Sets the state used to detect that a clone of this cluster has written to the object store.
+    /// Added in format version 15.
     StoreHistory(Box<StoreHistory>),
-    /// Sets a mirror's history, which is removed together with the mirror. Added in format version 16.
+    /// Sets a mirror's history, which is removed together with the mirror. Added in format
+    /// version 16.
     MirrorHistory {
         name: String,
         value: Box<MirrorHistory>,
     },
-    /// Asks a partition's leader to hand over its leadership, or withdraws that request. A change of leader also clears the request.
-    /// Added in format version 19.
+    /// Asks a partition's leader to hand over its leadership, or withdraws that request. A change
+    /// of leader also clears the request. Added in format version 19.
     Handover {
         topic: [u8; 16],
         partition: i32,
         is_asked: bool,
     },
-    /// Stores a mirror's `Standing`, which says whether the mirror makes this cluster a standby, and what the mirror last saw of its source
-    /// cluster. Removing the mirror removes this state too. Added in format version 20.
+    /// Stores a mirror's `Standing`, which says whether the mirror makes this cluster a standby,
+    /// and what the mirror last saw of its source cluster. Removing the mirror removes this state
+    /// too. Added in format version 20.
     MirrorStanding { name: String, value: Box<Standing> },
-    /// Sets the state that this cluster keeps because other clusters may mirror it. Added in format version 20.
+    /// Sets the state that this cluster keeps because other clusters may mirror it. Added in format
+    /// version 20.
     Site(Box<Site>),
 }
 
@@ -306,10 +330,12 @@ const SECURITY_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("users, ACL
 /// The error for a record that needs [`Feature::ClientMetrics`].
 const CLIENT_METRICS_UNSUPPORTED_ERROR: EncodeError =
     EncodeError::Unknown("subscriptions to clients' metrics");
-/// The error for encoding an `UncleanElection` record at a feature level that lacks [`Feature::Repair`].
+/// The error for encoding an `UncleanElection` record at a feature level that lacks
+/// [`Feature::Repair`].
 const UNCLEAN_ELECTIONS_UNSUPPORTED_ERROR: EncodeError =
     EncodeError::Unknown("records of unclean elections");
-/// The error for encoding a record that needs [`Feature::KeptTopics`] (restoring deleted topics) at too low a feature level.
+/// The error for encoding a record that needs [`Feature::KeptTopics`] (restoring deleted topics) at
+/// too low a feature level.
 const RESTORABLE_DELETIONS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("kept topics");
 /// The error for a record that needs [`Feature::Nodes`].
 const NODE_RECORDS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("records of nodes");
@@ -331,9 +357,11 @@ const OBJECT_STORE_HISTORY_UNSUPPORTED_ERROR: EncodeError =
 const REMOTE_STORAGE_UNSUPPORTED_ERROR: EncodeError =
     EncodeError::Unknown("tiered storage or backups");
 
-/// Fails if one of `records` is of a kind that the format version `level` does not have. Group configs are checked in `v1::to_v1` instead.
+/// Fails if one of `records` is of a kind that the format version `level` does not have. Group
+/// configs are checked in `v1::to_v1` instead.
 ///
-/// Records that pass need no conversion for any version from 2 on, because the later versions have only appended enum variants.
+/// Records that pass need no conversion for any version from 2 on, because the later versions have
+/// only appended enum variants.
 pub(super) fn check_format_supports_records(
     records: &[Record],
     level: u16,
@@ -437,9 +465,11 @@ pub enum Resource {
     Broker(i32),
     /// All brokers.
     Cluster,
-    /// A consumer group or a share group, by name. The group need not exist. Added in format version 2.
+    /// A consumer group or a share group, by name. The group need not exist. Added in format
+    /// version 2.
     Group(String),
-    /// A client metrics subscription, by name. A subscription consists only of its configs. Added in format version 6.
+    /// A client metrics subscription, by name. A subscription consists only of its configs. Added
+    /// in format version 6.
     ClientMetrics(String),
 }
 
@@ -452,7 +482,8 @@ pub struct BrokerRegistration {
     pub epoch: i64,
     /// The UUID of the process that registered. It changes with every restart.
     pub incarnation: [u8; 16],
-    /// The first image version that contains this registration. The broker has caught up once it has applied that version.
+    /// The first image version that contains this registration. The broker has caught up once it
+    /// has applied that version.
     pub registered_at: u64,
     /// The broker's advertised addresses, one for each listener.
     pub endpoints: Vec<EndpointRecord>,
@@ -498,8 +529,9 @@ pub struct BrokerChange {
     pub directories: Option<Vec<[u8; 16]>>,
 }
 
-/// The state of a partition. Two facts are stored in separate records: the epoch of the last unclean election
-/// (`Record::UncleanElection`), and whether the leader is asked to hand over its leadership (`Record::Handover`).
+/// The state of a partition. Two facts are stored in separate records: the epoch of the last
+/// unclean election (`Record::UncleanElection`), and whether the leader is asked to hand over its
+/// leadership (`Record::Handover`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct PartitionState {
     /// The broker ids of the replicas. The first one is the preferred leader.
@@ -510,8 +542,9 @@ pub struct PartitionState {
     pub isr: Vec<i32>,
     /// The replicas that are out of sync but still eligible to lead.
     pub elr: Vec<i32>,
-    /// Former ISR or ELR members that may have lost records. Below format version 7, this list holds only the last leader.
-    /// After an import, a restore or a quorum recovery, it instead lists the surviving replicas until a leader is elected.
+    /// Former ISR or ELR members that may have lost records. Below format version 7, this list
+    /// holds only the last leader. After an import, a restore or a quorum recovery, it instead
+    /// lists the surviving replicas until a leader is elected.
     pub last_known_elr: Vec<i32>,
     /// Replicas that a reassignment adds.
     pub adding: Vec<i32>,
@@ -519,12 +552,13 @@ pub struct PartitionState {
     pub removing: Vec<i32>,
     /// The leader's broker id; -1 if there is none.
     pub leader: i32,
-    /// The leader epoch. It never decreases. It increases whenever the leader changes or a replica is removed, and may also increase at
-    /// other times (invariant M2).
+    /// The leader epoch. It never decreases. It increases whenever the leader changes or a replica
+    /// is removed, and may also increase at other times (invariant M2).
     pub leader_epoch: i32,
     /// Rises by one with each `PartitionChange` (invariant M2).
     pub partition_epoch: i32,
-    /// Whether the partition is recovering from an event that may have lost records, such as an unclean election or a restore.
+    /// Whether the partition is recovering from an event that may have lost records, such as an
+    /// unclean election or a restore.
     pub recovering: bool,
 }
 
@@ -555,7 +589,8 @@ pub struct PartitionChange {
     pub leader_epoch: i32,
     /// The partition epoch after the change, which must be one higher than before.
     pub partition_epoch: i32,
-    /// Whether the partition is recovering from an event that may have lost records, such as an unclean election or a restore.
+    /// Whether the partition is recovering from an event that may have lost records, such as an
+    /// unclean election or a restore.
     pub recovering: Option<bool>,
 }
 
@@ -596,8 +631,8 @@ pub enum EncodeError {
     /// A length does not fit into 32 bits.
     #[error("the metadata are too large to encode")]
     TooLarge,
-    /// A record does not exist in the requested format version. This is a bug: the code that created the record should have checked the
-    /// feature level.
+    /// A record does not exist in the requested format version. This is a bug: the code that
+    /// created the record should have checked the feature level.
     #[error("metadata of this format version have no {0}")]
     Unknown(&'static str),
 }
@@ -606,7 +641,8 @@ impl Entry {
     /// Encodes the entry for the quorum's log, in the format version of the feature level `level`.
     ///
     /// # Errors
-    /// Fails if the entry is too large, or contains a record that the format version cannot represent.
+    /// Fails if the entry is too large, or contains a record that the format version cannot
+    /// represent.
     pub fn encode(self, level: u16) -> Result<Vec<u8>, EncodeError> {
         check_format_supports_records(&self.records, level)?;
         let payload = if level < 2 {
@@ -631,10 +667,11 @@ impl Entry {
     }
 }
 
-/// Prepends the header to `payload`: the magic, the format version, two zero bytes, the checksum and the payload's length.
+/// Prepends the header to `payload`: the magic, the format version, two zero bytes, the checksum
+/// and the payload's length.
 ///
-/// The format version equals the feature level `level`. A new cluster, whose level is still 0, writes version 1, which every release
-/// can read.
+/// The format version equals the feature level `level`. A new cluster, whose level is still 0,
+/// writes version 1, which every release can read.
 pub(crate) fn encode_frame(
     magic: [u8; 4],
     level: u16,
@@ -652,8 +689,9 @@ pub(crate) fn encode_frame(
     Ok(bytes)
 }
 
-/// Computes the CRC-32 of the payload. From format version 3 on, the CRC also covers `head`, which holds the magic and the version. A
-/// damaged version number could otherwise go unnoticed, because the same payload can be valid in several versions.
+/// Computes the CRC-32 of the payload. From format version 3 on, the CRC also covers `head`, which
+/// holds the magic and the version. A damaged version number could otherwise go unnoticed, because
+/// the same payload can be valid in several versions.
 fn checksum(version: u16, head: &[u8], payload: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     if version >= 3 {

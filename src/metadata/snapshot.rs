@@ -1,10 +1,10 @@
 //! Encodes and decodes a whole image for the quorum's snapshots. Pure: it uses no I/O and no clock.
 //!
-//! A snapshot has the same header as an entry, with a different magic. It contains the image's counters, and the records that rebuild the
-//! image from an empty one.
+//! A snapshot has the same header as an entry, with a different magic. It contains the image's
+//! counters, and the records that rebuild the image from an empty one.
 //!
-//! Equal images encode to equal bytes, and decoding returns an equal image (invariant M1). As a check, the decoder compares the rebuilt
-//! image's digest with the digest in the snapshot.
+//! Equal images encode to equal bytes, and decoding returns an equal image (invariant M1). As a
+//! check, the decoder compares the rebuilt image's digest with the digest in the snapshot.
 
 use rkyv::rancor;
 use rkyv::{Archive, Deserialize, Serialize};

@@ -1,4 +1,5 @@
-//! The last step of a forced promotion: it aborts the transactions whose markers will never arrive from the source.
+//! The last step of a forced promotion: it aborts the transactions whose markers will never arrive
+//! from the source.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -69,7 +70,8 @@ pub(super) fn split_transactions(
         .collect()
 }
 
-/// Aborts the transactions of the promotions that are at least `age` old, and then makes their topics writable.
+/// Aborts the transactions of the promotions that are at least `age` old, and then makes their
+/// topics writable.
 pub(super) async fn finish(local: &Local, mirror: &str, age: Duration) -> Result<()> {
     let image = local.image();
     let mut client = local.client();

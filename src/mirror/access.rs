@@ -1,4 +1,5 @@
-//! Decides which of the source's ACLs and quotas a mirror copies. It changes only those that it has created or taken over. Pure.
+//! Decides which of the source's ACLs and quotas a mirror copies. It changes only those that it has
+//! created or taken over. Pure.
 
 mod quotas;
 

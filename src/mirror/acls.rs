@@ -1,6 +1,7 @@
 //! Decides which ACLs a mirror keeps in this cluster. Pure.
 //!
-//! X5: a mirror grants nothing on a topic that is local or left out, and every Allow that it copies comes with the Denies that limit it.
+//! X5: a mirror grants nothing on a topic that is local or left out, and every Allow that it copies
+//! comes with the Denies that limit it.
 //!
 //! - `copies` judges each ACL of the source. `remains` judges each ACL that the mirror owns but no
 //!   longer copies.
@@ -94,7 +95,8 @@ impl Reach<'_> {
         choice
     }
 
-    /// Decides which ACLs a reversal takes over. `removed` has the texts of those that the source has removed since its promotion.
+    /// Decides which ACLs a reversal takes over. `removed` has the texts of those that the source
+    /// has removed since its promotion.
     pub(super) fn adopt(&self, source: &BTreeSet<&Acl>, removed: &BTreeSet<String>) -> Choice {
         let was_at_source = |acl: &Acl| source.contains(acl) || removed.contains(&acl.to_string());
         let mut choice = Choice::default();
@@ -160,8 +162,8 @@ impl Reach<'_> {
         chosen
     }
 
-    /// Whether a new copy only repeats a wider ACL that stays here and that the source lacks. After a reversal, such a copy is the
-    /// narrowed form of this cluster's own ACL.
+    /// Whether a new copy only repeats a wider ACL that stays here and that the source lacks. After
+    /// a reversal, such a copy is the narrowed form of this cluster's own ACL.
     fn is_redundant(&self, copy: &Acl, copies: &BTreeSet<Acl>, remains: &BTreeSet<Acl>) -> bool {
         let may_be_narrowed = self.history.is_reversal && copy.resource_type == ResourceType::Topic;
         if !may_be_narrowed || self.existing.contains(copy) {

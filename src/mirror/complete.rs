@@ -1,7 +1,9 @@
-//! The definition of a complete copy, which the status, a promotion, a switch and a verification share. Pure.
+//! The definition of a complete copy, which the status, a promotion, a switch and a verification
+//! share. Pure.
 //!
-//! The sync compares the set of topics, the settings, the groups, the ACLs and the quotas, and reports each difference that it cannot
-//! remove as a problem. The leaders report both ends of each log and its holes.
+//! The sync compares the set of topics, the settings, the groups, the ACLs and the quotas, and
+//! reports each difference that it cannot remove as a problem. The leaders report both ends of each
+//! log and its holes.
 
 use std::collections::BTreeMap;
 

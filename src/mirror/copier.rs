@@ -1,4 +1,5 @@
-//! The partitions of one mirror that this broker leads, and the task that finds their leaders at the source.
+//! The partitions of one mirror that this broker leads, and the task that finds their leaders at
+//! the source.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -421,7 +421,8 @@ pub(super) fn receipt(
     }
 }
 
-/// The promoted mirror of this name, which a reversal or a standby replaces. Any other mirror of that name is an error.
+/// The promoted mirror of this name, which a reversal or a standby replaces. Any other mirror of
+/// that name is an error.
 fn replaced<'i>(
     image: &'i MetadataImage,
     name: &str,

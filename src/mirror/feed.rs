@@ -1,4 +1,5 @@
-//! Fetches the records of one mirror from one broker of the source, as a consumer with a fetch session.
+//! Fetches the records of one mirror from one broker of the source, as a consumer with a fetch
+//! session.
 //!
 //! - The cost of a round depends only on the partitions that have changed. An idle partition stays
 //!   in the session and is not visited.
@@ -44,7 +45,8 @@ use super::lane::{Lane, Route, Stage};
 use super::reread::SourceLog;
 use super::source::{Source, explained};
 
-/// How long the source may hold a fetch. While a partition is about to be ready, the wait starts at the minimum and doubles.
+/// How long the source may hold a fetch. While a partition is about to be ready, the wait starts at
+/// the minimum and doubles.
 const WAIT_MIN: Duration = Duration::from_millis(1);
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(500);
 const NOT_READY_PAUSE: Duration = Duration::from_millis(10);

@@ -1,7 +1,8 @@
 //! How many bytes a mirror asks for in one fetch. Pure.
 //!
-//! Kafka answers a connection's fetches one at a time, and the next offset is known only from the last answer. The link is therefore
-//! idle for one round trip in each fetch, and only a larger fetch makes that share smaller.
+//! Kafka answers a connection's fetches one at a time, and the next offset is known only from the
+//! last answer. The link is therefore idle for one round trip in each fetch, and only a larger
+//! fetch makes that share smaller.
 
 use std::time::Duration;
 

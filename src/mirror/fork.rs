@@ -89,7 +89,8 @@ pub(super) async fn compare_epochs(
     Ok(())
 }
 
-/// Lowers each of the `shared` ends to where the batches of the two logs differ. Both logs have the offsets from `starts` on.
+/// Lowers each of the `shared` ends to where the batches of the two logs differ. Both logs have the
+/// offsets from `starts` on.
 pub(super) async fn compare_batches(
     own: &mut Client,
     other: &mut Client,
@@ -159,7 +160,8 @@ async fn differing(
     Ok(found)
 }
 
-/// The first batch that reaches each offset. A partition is left out if its offset has been deleted meanwhile.
+/// The first batch that reaches each offset. A partition is left out if its offset has been deleted
+/// meanwhile.
 async fn batches_at(
     client: &mut Client,
     offsets: &Offsets,

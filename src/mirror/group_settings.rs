@@ -1,5 +1,5 @@
-//! Copies the settings of groups. A setting follows the source until somebody changes it here, or the group reads a promoted topic.
-//! A standby has exactly the source's settings.
+//! Copies the settings of groups. A setting follows the source until somebody changes it here, or
+//! the group reads a promoted topic. A standby has exactly the source's settings.
 
 mod judge;
 

@@ -1,6 +1,7 @@
 //! Copies the committed offsets of consumer groups, and the progress of share groups.
 //!
-//! This file reads the groups of a cluster. `judge` decides what changes and `pending` decides when. `copy` and `following` carry that out.
+//! This file reads the groups of a cluster. `judge` decides what changes and `pending` decides
+//! when. `copy` and `following` carry that out.
 
 mod copy;
 mod following;
@@ -54,7 +55,8 @@ fn followed<'i>(image: &'i MetadataImage, mirror: &'i str) -> BTreeSet<&'i str> 
     unpromoted.map(|(name, _)| name).collect_tree()
 }
 
-/// One line for each local group and group setting that a standby of this source would remove or overwrite.
+/// One line for each local group and group setting that a standby of this source would remove or
+/// overwrite.
 pub(super) async fn removals(sync: &mut Syncer<'_>) -> Result<Vec<String>> {
     // Read the local groups first, so that an offset that a running mirror has just copied cannot
     // appear to be ahead of the source's.
@@ -125,7 +127,8 @@ impl Groups {
         self.0.is_empty()
     }
 
-    /// Asks the source by name for the local groups that it has not listed. No broker lists a group while its coordinator moves.
+    /// Asks the source by name for the local groups that it has not listed. No broker lists a group
+    /// while its coordinator moves.
     pub(super) async fn complete(
         &mut self,
         local: &Local,
@@ -169,7 +172,8 @@ impl Groups {
             .collect()
     }
 
-    /// Counts the groups that have an offset in one of the partitions, and says which groups cannot be copied.
+    /// Counts the groups that have an offset in one of the partitions, and says which groups cannot
+    /// be copied.
     pub(super) fn check(&self, bounds: &Bounds, status: &mut SyncStatus) {
         status.groups = self.0.values().filter(|it| it.is_about(bounds)).count();
         let names = self

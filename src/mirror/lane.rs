@@ -253,7 +253,8 @@ impl Lane {
         let leader_epoch = self.leader_epoch();
         let mut state = self.state();
         state.observe(&seen);
-        // The common start is known once every in-sync follower has compared its log with the leader's. A cut makes it unknown again.
+        // The common start is known once every in-sync follower has compared its log with the
+        // leader's. A cut makes it unknown again.
         let agreed = led
             .filter(|(led, _)| led.state.common_start < Offset::MAX)
             .map(|(_, log)| log);

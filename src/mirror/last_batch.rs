@@ -18,7 +18,8 @@ pub(super) enum Reply {
     Refused(ErrorCode),
 }
 
-/// Whether two batches, each the first one of its log that reaches `offset`, come from different histories.
+/// Whether two batches, each the first one of its log that reaches `offset`, come from different
+/// histories.
 pub(super) fn differ(offset: Offset, one: &BatchHeader, other: &BatchHeader) -> bool {
     // A cleaner removes batches and extends empty ones over the gaps, so only a non-empty batch
     // that contains the offset is evidence.

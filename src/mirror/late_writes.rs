@@ -1,5 +1,5 @@
-//! Finds the records that a source has accepted after a promotion. This broker remembers them, because such a source is often shut
-//! down, and cannot be asked again.
+//! Finds the records that a source has accepted after a promotion. This broker remembers them,
+//! because such a source is often shut down, and cannot be asked again.
 
 mod judge;
 
@@ -73,7 +73,8 @@ fn promotions<'i>(
 }
 
 impl Syncer<'_> {
-    /// Reports the records in topics that the source has created, or created anew, since the promotion.
+    /// Reports the records in topics that the source has created, or created anew, since the
+    /// promotion.
     pub(super) async fn find_late_topics(&mut self, metadata: &Metadata) -> Result<()> {
         let image = self.local.image();
         let mirror = find(&image, self.name)?;

@@ -3,7 +3,8 @@
 //! - A mirror's state is stored in the metadata. This crate holds only state that it can rebuild.
 //! - The local leader of each partition copies its records (`copier`). One broker copies everything
 //!   else (`sync`). An operator's command is executed by the broker that receives it (`orders`).
-//! - A `standby` is a mirror that copies a whole cluster exactly. `site` is the other end: this cluster as a source.
+//! - A `standby` is a mirror that copies a whole cluster exactly. `site` is the other end: this
+//!   cluster as a source.
 //! - All of it runs on one thread, which starts with the first mirror or request.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
@@ -204,7 +205,8 @@ struct Agent {
     orphaned: RefCell<BTreeMap<Arc<str>, Orphaned>>,
     /// The metadata version that the replicas had applied when `running` was last updated.
     followed_version: Cell<ImageVersion>,
-    /// Notified when this broker is asked about its mirrors, so that its list of problems does not lag behind `mirror status`.
+    /// Notified when this broker is asked about its mirrors, so that its list of problems does not
+    /// lag behind `mirror status`.
     described: Notify,
     late_writes: RefCell<late_writes::Ranges>,
 }

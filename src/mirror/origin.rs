@@ -28,7 +28,8 @@ use super::status::Scope;
 use super::sync::Syncer;
 use super::topics::{self, is_same_topic};
 
-/// `None` if the source is Kafka or an older ottla, or if the mirror's user may not describe the cluster.
+/// `None` if the source is Kafka or an older ottla, or if the mirror's user may not describe the
+/// cluster.
 pub(super) async fn incarnation(source: &mut Source) -> Result<Option<String>> {
     if !source.lists_all_groups().await? {
         return Ok(None);
@@ -87,10 +88,12 @@ fn stop(topic: &TopicImage, state: &mut MirroredTopic, reason: &str) {
     }
 }
 
-/// The change that stops a mirror whose source has another history. It stays stopped even if all its topics are deleted.
+/// The change that stops a mirror whose source has another history. It stays stopped even if all
+/// its topics are deleted.
 fn stopped(image: &MetadataImage, mirror: &str) -> MirrorChange {
     let mut change = edited(image, mirror, &|topic, state| {
-        // The advice in other stop reasons cannot work until the source is accepted. A partition that still differs then stops again.
+        // The advice in other stop reasons cannot work until the source is accepted. A partition
+        // that still differs then stops again.
         if state.phase == Phase::Following {
             state.stops.clear();
         }
@@ -104,8 +107,8 @@ fn stopped(image: &MetadataImage, mirror: &str) -> MirrorChange {
     change
 }
 
-/// Stops the copies of topics that the source has created anew. The leaders detect that too, but possibly only after the sync has copied
-/// the new topic's ACLs.
+/// Stops the copies of topics that the source has created anew. The leaders detect that too, but
+/// possibly only after the sync has copied the new topic's ACLs.
 fn with_recreated_stopped(image: &MetadataImage, mirror: &str, source: &Metadata) -> MirrorChange {
     if image.mirrors().is_standby(mirror) {
         return MirrorChange::default();
@@ -154,12 +157,14 @@ impl Syncer<'_> {
     /// Reads the source's inventory, and fails unless its position continues the history that the
     /// mirror has seen.
     pub(super) async fn check_position(&mut self) -> Result<()> {
-        // Read this before asking the source. Another broker may store a newer position meanwhile, and the answer would look outdated.
+        // Read this before asking the source. Another broker may store a newer position meanwhile,
+        // and the answer would look outdated.
         let seen = history::standing(&self.local.image(), self.name);
         ensure!(!seen.is_contradicted, NEW_SOURCE);
         self.inventory = self.source.inventory().await?;
         let Some(now) = self.inventory.as_ref().map(|it| &it.position) else {
-            // A source that was rolled back to an earlier release has forgotten its random incarnation.
+            // A source that was rolled back to an earlier release has forgotten its random
+            // incarnation.
             let is_earlier_release = self.incarnation.is_some();
             if is_earlier_release {
                 self.local

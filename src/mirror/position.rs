@@ -15,7 +15,8 @@ pub(super) enum Continuity {
 }
 
 pub(super) fn judge(seen: &SourcePosition, now: &SourcePosition) -> Continuity {
-    // A downgrade makes a cluster forget its incarnation, but a process that is still running shows that it is the same cluster.
+    // A downgrade makes a cluster forget its incarnation, but a process that is still running shows
+    // that it is the same cluster.
     let shares_a_process = now.starts.iter().any(|it| seen.starts.contains(it));
     let is_other_incarnation = seen.incarnation.is_some() && now.incarnation != seen.incarnation;
     if is_other_incarnation && !shares_a_process {

@@ -1,6 +1,7 @@
 //! Tracks how far one partition has been copied, and decides the next step for its log. Pure.
 //!
-//! X4: a step never makes the log differ from the source's. Where it might, the partition stops and keeps its records.
+//! X4: a step never makes the log differ from the source's. Where it might, the partition stops and
+//! keeps its records.
 
 pub(super) mod markers;
 
@@ -91,7 +92,8 @@ pub(super) struct Progress {
     pub(super) source_start: Offset,
     /// The range from the source's log start to the local one, both observed at the same moment.
     starts: Option<Range<Offset>>,
-    /// The source's own `delete.retention.ms` when fetching last began. The local setting may be from before a pause.
+    /// The source's own `delete.retention.ms` when fetching last began. The local setting may be
+    /// from before a pause.
     pub(super) source_tombstone_retention: Option<Duration>,
     /// When the mirror last requested that setting, even if the source did not return it. Before
     /// this time, the source may have had a value that the mirror never saw.
@@ -203,7 +205,8 @@ impl Progress {
         self.safe_since = self.safe_since.max(self.complete_at);
     }
 
-    /// Whether the mirror copies a backlog, and so may write much faster than the source's producers.
+    /// Whether the mirror copies a backlog, and so may write much faster than the source's
+    /// producers.
     pub(super) fn is_catching_up(&self, now: WallMillis, log: &Log) -> bool {
         self.source_end() > Some(log.end)
             && self
@@ -254,7 +257,8 @@ impl Progress {
         is_newer && self.has_expired_since_safe(header, now)
     }
 
-    /// Whether the delete horizon of this batch has passed since the copy was last safe, however old its records are.
+    /// Whether the delete horizon of this batch has passed since the copy was last safe, however
+    /// old its records are.
     pub(super) fn has_expired_since_safe(&self, header: &BatchHeader, now: WallMillis) -> bool {
         self.safe_since
             .zip(header.delete_horizon())
@@ -342,7 +346,8 @@ impl Progress {
                  cannot truncate them: delete the local topic to copy it again"
             ));
         }
-        // Each replica compacts by itself, so the leader's log says nothing about what the others have removed.
+        // Each replica compacts by itself, so the leader's log says nothing about what the others
+        // have removed.
         if self.rules.tombstone_retention.is_some() && from > log.start {
             return Err(format!(
                 "the records from offset {from} on never reached the source, and compaction may have removed older values in their favour: \

@@ -2,9 +2,12 @@
 //!
 //! 1. A planned promotion checks that the source's end offsets are stable, that nothing is missing
 //!    and that no transaction is open.
-//! 2. The topics are frozen in a new leader epoch. Once the replicas have settled, no later leader can have a longer log.
-//! 3. A planned promotion copies the offsets, and checks the source's ends again. After any failure up to here, the topics thaw.
-//! 4. The promotion is stored. A topic with open transactions stays read-only until their abort markers are committed.
+//! 2. The topics are frozen in a new leader epoch. Once the replicas have settled, no later leader
+//!    can have a longer log.
+//! 3. A planned promotion copies the offsets, and checks the source's ends again. After any failure
+//!    up to here, the topics thaw.
+//! 4. The promotion is stored. A topic with open transactions stays read-only until their abort
+//!    markers are committed.
 
 pub(super) mod verdicts;
 
@@ -164,7 +167,8 @@ async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -
     }
     let image = local.image();
     let ends_standby = !attempt.is_whole && image.mirrors().standby() == Some(name);
-    // The first promoted topic makes the whole cluster writable, so the source must not count as active any more.
+    // The first promoted topic makes the whole cluster writable, so the source must not count as
+    // active any more.
     ensure!(
         !ends_standby || dry_run || find(&image, name)?.state == MirrorState::Paused,
         "a standby is promoted as a whole: leave out --topic. If a topic cannot be promoted yet, fail over with --except"

@@ -1,7 +1,7 @@
 //! Makes a former source follow its promoted copy (decision 0048).
 //!
-//! X6: a reversal destroys no record that only this cluster has. A log is cut in place only if that makes it a complete copy. Any other
-//! topic is deleted, kept restorable and copied again.
+//! X6: a reversal destroys no record that only this cluster has. A log is cut in place only if that
+//! makes it a complete copy. Any other topic is deleted, kept restorable and copied again.
 
 mod facts;
 mod judge;
@@ -179,7 +179,8 @@ impl Plan {
                 })
             };
             let extra = range(logs.shared_end, logs.tail.end);
-            // Only a transaction whose marker is among the extra records can have been committed here.
+            // Only a transaction whose marker is among the extra records can have been committed
+            // here.
             let first_aborted = logs.tail.first_aborted.filter(|_| extra.is_some());
             receipt.set_aside.extend(extra);
             receipt
@@ -240,7 +241,8 @@ impl Plan {
         Ok(())
     }
 
-    /// Checks the frozen logs once more, moves the groups back, and lets the leaders cut and follow.
+    /// Checks the frozen logs once more, moves the groups back, and lets the leaders cut and
+    /// follow.
     pub(super) async fn finish(&mut self, local: &Local, name: &str) -> Result<()> {
         let (bounds, endings) = freeze::settle(local, name, &REVERSING).await?;
         if endings.is_empty() {

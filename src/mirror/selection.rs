@@ -87,7 +87,8 @@ impl Selection {
         is_chosen && !is_internal(name) && !matches(&self.excluded, name)
     }
 
-    /// Whether the mirror selects every topic that begins with `prefix`, apart from the excluded ones.
+    /// Whether the mirror selects every topic that begins with `prefix`, apart from the excluded
+    /// ones.
     pub(super) fn has_prefix(&self, prefix: &str) -> bool {
         // No topic name contains this control character, so a pattern matches both test names only
         // if it accepts any text after the prefix.

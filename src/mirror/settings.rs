@@ -9,7 +9,8 @@ use ottla_metadata::mirror::{follows_source_of, is_about_tiering};
 use ottla_metadata::remote::TIERING;
 use ottla_metadata::{MetadataImage, Overrides};
 
-/// These settings decide which records a topic accepts and keeps, so they are copied even if the topic only inherits them.
+/// These settings decide which records a topic accepts and keeps, so they are copied even if the
+/// topic only inherits them.
 const INHERITED: [&str; 11] = [
     topic_keys::CLEANUP_POLICY.key.name,
     topic_keys::COMPRESSION_TYPE.key.name,
@@ -70,7 +71,8 @@ pub(super) struct Target<'a> {
     pub(super) is_standby: bool,
 }
 
-/// All overrides that the local topic should have, and a sentence about each setting that is left out.
+/// All overrides that the local topic should have, and a sentence about each setting that is left
+/// out.
 pub(super) struct Choice {
     pub(super) overrides: Overrides,
     pub(super) notes: Vec<String>,

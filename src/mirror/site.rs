@@ -23,7 +23,8 @@ use super::local::Local;
 use super::status::Scope;
 use super::users::{self, Export};
 
-/// If the controller has not stored a new incarnation within this time, the position is sent without one.
+/// If the controller has not stored a new incarnation within this time, the position is sent
+/// without one.
 const DRAW_WITHIN: Duration = Duration::from_secs(3);
 const APPLY_WITHIN: Duration = Duration::from_secs(30);
 
@@ -75,8 +76,9 @@ pub(super) fn inventory(
     }
 }
 
-/// Returns the position, and first creates the cluster's random incarnation if it has none. Only mirrors and this module's orders ask
-/// for the position, so commands that only read cause no write.
+/// Returns the position, and first creates the cluster's random incarnation if it has none. Only
+/// mirrors and this module's orders ask for the position, so commands that only read cause no
+/// write.
 pub(super) async fn position_with_incarnation(local: &Local) -> SourcePosition {
     let image = local.image();
     if image.mirrors().site().incarnation.is_none() && image.supports(Feature::Standby) {

@@ -201,7 +201,8 @@ impl Source {
         ))
     }
 
-    /// `None` if the source is Kafka or an earlier ottla, or if the mirror's user may not describe the cluster.
+    /// `None` if the source is Kafka or an earlier ottla, or if the mirror's user may not describe
+    /// the cluster.
     pub(super) async fn inventory(&mut self) -> Result<Option<Inventory>> {
         if !self.lists_all_groups().await? {
             return Ok(None);

@@ -1,7 +1,7 @@
 //! A mirror that keeps this cluster an exact copy of a whole ottla cluster (decision 0052).
 //!
-//! Records, topics and groups are copied as by any mirror. A standby has nothing of its own, so it needs none of the rules that
-//! protect local rights, and it follows deletions.
+//! Records, topics and groups are copied as by any mirror. A standby has nothing of its own, so it
+//! needs none of the rules that protect local rights, and it follows deletions.
 
 pub(super) mod rules;
 
@@ -51,7 +51,8 @@ impl Syncer<'_> {
         Ok(Rights::Exact(original))
     }
 
-    /// A standby copies only topics that are in the inventory, because it deletes those that are not.
+    /// A standby copies only topics that are in the inventory, because it deletes those that are
+    /// not.
     pub(super) fn keep_known_topics(&self, metadata: &mut Metadata) -> Result<()> {
         if self.is_standby {
             let inventory = self.inventory.as_ref().context(NO_INVENTORY)?;
@@ -240,7 +241,8 @@ impl Syncer<'_> {
 pub(super) const NO_INVENTORY: &str = "the source does not describe itself as a standby needs it: \
     upgrade it again, or grant the mirror's user Describe on the cluster";
 
-/// Fails for a standby that was promoted with `--except`. It is already the active cluster, so it must not follow its source again.
+/// Fails for a standby that was promoted with `--except`. It is already the active cluster, so it
+/// must not follow its source again.
 pub(super) fn check_resumable(image: &MetadataImage, name: &str) -> Result<()> {
     let is_partly_promoted =
         image.mirrors().is_standby(name) && !find(image, name)?.promoted.is_empty();

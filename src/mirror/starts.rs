@@ -1,4 +1,5 @@
-//! Deals with copies that start later than their source. A log grows only at its end, so such a topic has to be copied again.
+//! Deals with copies that start later than their source. A log grows only at its end, so such a
+//! topic has to be copied again.
 
 mod judge;
 
@@ -29,8 +30,9 @@ use super::{contradiction, fork};
 
 use judge::Verdict;
 
-/// The partitions in which a cluster has records below `ends` that are still within their topic's `retention.ms`. Each cluster deletes
-/// whole segments of its own, so the starts of two logs may differ by expired records.
+/// The partitions in which a cluster has records below `ends` that are still within their topic's
+/// `retention.ms`. Each cluster deletes whole segments of its own, so the starts of two logs may
+/// differ by expired records.
 pub(super) async fn retained_below(
     client: &mut Client,
     ends: &Offsets,
@@ -135,7 +137,8 @@ impl Syncer<'_> {
         .map_err(explained)
     }
 
-    /// Replaces the topics with empty copies if they are still in `phase`. The old ones stay restorable.
+    /// Replaces the topics with empty copies if they are still in `phase`. The old ones stay
+    /// restorable.
     pub(super) async fn copy_again(
         &mut self,
         ids: &BTreeSet<TopicId>,

@@ -89,7 +89,8 @@ pub struct PartitionReport {
 pub(super) struct Producers {
     pub(super) open: Vec<OpenTransaction>,
     pub(super) highest_id: i64,
-    /// The producers that have ended a transaction in the partition, each with the timestamp of its last batch.
+    /// The producers that have ended a transaction in the partition, each with the timestamp of its
+    /// last batch.
     #[serde(default)]
     pub(super) ended: Vec<(i64, i64)>,
 }

@@ -1,4 +1,5 @@
-//! Keeps everything but the records equal to the source: topics, partitions, settings, ACLs, quotas and offsets.
+//! Keeps everything but the records equal to the source: topics, partitions, settings, ACLs, quotas
+//! and offsets.
 //!
 //! One broker does this at intervals, and a promotion does it once more.
 
@@ -37,7 +38,8 @@ use super::{aborts, history, schemas};
 /// The initial delay after a round that has a problem, or whose offsets are ahead of the first copy
 /// of the records. The delay doubles up to the sync interval.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// The progress of a compacted topic is stored four times in each `delete.retention.ms`, but not more often than this.
+/// The progress of a compacted topic is stored four times in each `delete.retention.ms`, but not
+/// more often than this.
 const STORE_EVERY_MIN: Duration = Duration::from_secs(5);
 
 /// How long the sync waits for the lanes to connect. A lane retries its source at least every two
@@ -275,7 +277,8 @@ impl<'a> Syncer<'a> {
         Ok(())
     }
 
-    /// Whether the mirror would notice from the source's metadata that it is another cluster, or has gone back in time.
+    /// Whether the mirror would notice from the source's metadata that it is another cluster, or
+    /// has gone back in time.
     pub(super) fn knows_position(&self) -> bool {
         self.inventory.is_some() && self.local.image().supports(Feature::Standby)
     }
@@ -376,7 +379,8 @@ impl<'a> Syncer<'a> {
             .await
     }
 
-    /// Creates the topics and partitions that are missing here, and copies their settings. If `chosen` has names, it looks only at those.
+    /// Creates the topics and partitions that are missing here, and copies their settings. If
+    /// `chosen` has names, it looks only at those.
     pub(super) async fn sync_topics(
         &mut self,
         metadata: &Metadata,

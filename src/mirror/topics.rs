@@ -38,7 +38,8 @@ pub(super) fn wanted(
     names.cloned().collect()
 }
 
-/// Reports the topics that only one of the clusters has, apart from those that the sync is about to create.
+/// Reports the topics that only one of the clusters has, apart from those that the sync is about to
+/// create.
 pub(super) fn compare_sets(
     image: &MetadataImage,
     name: &str,

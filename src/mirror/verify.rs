@@ -1,6 +1,8 @@
-//! The broker's part of `ottla mirror verify`. It reads both clusters as a `read_committed` consumer does.
+//! The broker's part of `ottla mirror verify`. It reads both clusters as a `read_committed`
+//! consumer does.
 //!
-//! The command asks for one piece of a partition at a time, so a verification of any size holds little memory here.
+//! The command asks for one piece of a partition at a time, so a verification of any size holds
+//! little memory here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash as _, Hasher as _};

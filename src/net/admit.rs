@@ -1,9 +1,11 @@
 //! Authenticates a newly accepted connection, by running its TLS handshake and then its SASL login.
 //!
-//! - Invariant A2: until both steps have succeeded, the `Service` that handles requests receives only `ApiVersions` requests.
-//! - Unauthenticated connections must not starve authenticated connections. So login requests do not count against the memory budget
-//!   for requests, and TLS handshakes run on another thread.
-//! - Unauthenticated connections are limited in duration, in request size and in number. See [`Strangers`].
+//! - Invariant A2: until both steps have succeeded, the `Service` that handles requests receives
+//!   only `ApiVersions` requests.
+//! - Unauthenticated connections must not starve authenticated connections. So login requests do
+//!   not count against the memory budget for requests, and TLS handshakes run on another thread.
+//! - Unauthenticated connections are limited in duration, in request size and in number. See
+//!   [`Strangers`].
 
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -30,12 +32,15 @@ use crate::reply::{CloseReason, Reply, Service};
 
 /// The total time that a new connection has for its TLS handshake and its SASL login.
 const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(30);
-/// The first byte that a TLS client sends. A Kafka frame that began with this byte would be larger than 350 MB.
+/// The first byte that a TLS client sends. A Kafka frame that began with this byte would be larger
+/// than 350 MB.
 const TLS_HANDSHAKE_FIRST_BYTE: u8 = 0x16;
-/// Limits clients that have not logged in yet. One thread reads at most this many of their large frames at a time, and further large frames
-/// wait. A frame is large if it exceeds [`SMALL_BUFFER_BYTES`].
+/// Limits clients that have not logged in yet. One thread reads at most this many of their large
+/// frames at a time, and further large frames wait. A frame is large if it exceeds
+/// [`SMALL_BUFFER_BYTES`].
 const CONCURRENT_LARGE_LOGIN_FRAMES_MAX: usize = 4;
-/// A thread reads only a few large login frames at a time. Once it is a frame's turn, the rest of that frame must arrive within this time.
+/// A thread reads only a few large login frames at a time. Once it is a frame's turn, the rest of
+/// that frame must arrive within this time.
 const LARGE_LOGIN_FRAME_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Authenticates the new connections of one data core.
@@ -46,7 +51,8 @@ pub(super) struct ConnectionAuthenticator {
     large_frame_permits: Semaphore,
 }
 
-/// A connection that has completed the TLS handshake and the SASL login, as far as its listener requires them.
+/// A connection that has completed the TLS handshake and the SASL login, as far as its listener
+/// requires them.
 pub(super) struct AuthenticatedConnection {
     pub(super) stream: Stream,
     pub(super) session: Option<Rc<Session>>,
@@ -65,8 +71,9 @@ impl ConnectionAuthenticator {
         }
     }
 
-    /// Runs the TLS handshake and the SASL login as the listener requires, and passes the client's principal to `service`. If the listener
-    /// requires neither, this returns at once and passes no principal.
+    /// Runs the TLS handshake and the SASL login as the listener requires, and passes the client's
+    /// principal to `service`. If the listener requires neither, this returns at once and passes no
+    /// principal.
     pub(super) async fn authenticate_if_required(
         &self,
         socket: TcpStream,
@@ -80,7 +87,8 @@ impl ConnectionAuthenticator {
             return Ok(AuthenticatedConnection { stream, session });
         }
         let (mut place, displaced) = self.strangers.enter(address);
-        // Box the `authenticate` future. Otherwise the connection's task would hold that future's memory until the connection closes.
+        // Box the `authenticate` future. Otherwise the connection's task would hold that future's
+        // memory until the connection closes.
         let stream = tokio::select! {
             stream = Box::pin(self.authenticate(socket, address, session.as_ref(), service, client_id, &mut place)) => stream,
             () = tokio::time::sleep(AUTHENTICATION_TIMEOUT) => Err(connection_refused_because(format!("the client did not finish its \
@@ -119,7 +127,8 @@ impl ConnectionAuthenticator {
         Ok(stream)
     }
 
-    /// Runs the TLS handshake if one is needed. Returns the stream and, unless SASL is required, the client certificate's principal.
+    /// Runs the TLS handshake if one is needed. Returns the stream and, unless SASL is required,
+    /// the client certificate's principal.
     async fn accept_tls(&self, socket: TcpStream) -> Result<(Stream, Option<Arc<str>>), EndReason> {
         let Some(encryption) = &self.policy.encryption else {
             return Ok((Stream::Plain(socket), None));
@@ -131,8 +140,8 @@ impl ConnectionAuthenticator {
         if first != [TLS_HANDSHAKE_FIRST_BYTE] && self.policy.accepts_plain {
             return Ok((Stream::Plain(socket), None));
         }
-        // Start the handshake even if the client has sent plaintext. rustls then answers with a TLS alert, which clients recognise: they
-        // advise their user to check `security.protocol`.
+        // Start the handshake even if the client has sent plaintext. rustls then answers with a TLS
+        // alert, which clients recognise: they advise their user to check `security.protocol`.
         let config = encryption.config();
         let accepting = TlsStream::establish(socket, || ServerConnection::new(config));
         let accepting = tls::naming_refused_certificate(accepting);
@@ -168,7 +177,8 @@ impl ConnectionAuthenticator {
         loop {
             place.advance();
             let frame = self.read_frame(stream).await?;
-            // Read the client id only from the first frame. A later frame may be a bare SASL token, which holds a secret and has no header.
+            // Read the client id only from the first frame. A later frame may be a bare SASL token,
+            // which holds a secret and has no header.
             if std::mem::take(&mut is_first) {
                 *client_id = super::connection::read_client_id(&frame);
             }

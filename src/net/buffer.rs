@@ -1,11 +1,15 @@
 //! The pool of receive buffers, and the *budgets* that limit the memory of requests in flight.
 //!
-//! - Large buffers are aligned to a page. Without this, a large block from the allocator would start 16 bytes after a page boundary, which
-//!   halves the speed of copying from the socket. Small buffers are aligned to a cache line, because each reuse clears the skipped bytes.
-//! - Buffers are reused, because faulting in new pages costs more than copying into them. Buffers that stay unused are freed.
-//! - Invariant W1: once a frame's size prefix has arrived, the connection reserves memory for the frame before it reads more. The memory
-//!   normally counts against both the connection's budget and the listener's budget. Reading stops when either budget is exhausted.
-//! - An incomplete frame's reservation grows as bytes arrive, so a client cannot reserve much memory just by announcing a large frame.
+//! - Large buffers are aligned to a page. Without this, a large block from the allocator would
+//!   start 16 bytes after a page boundary, which halves the speed of copying from the socket. Small
+//!   buffers are aligned to a cache line, because each reuse clears the skipped bytes.
+//! - Buffers are reused, because faulting in new pages costs more than copying into them. Buffers
+//!   that stay unused are freed.
+//! - Invariant W1: once a frame's size prefix has arrived, the connection reserves memory for the
+//!   frame before it reads more. The memory normally counts against both the connection's budget
+//!   and the listener's budget. Reading stops when either budget is exhausted.
+//! - An incomplete frame's reservation grows as bytes arrive, so a client cannot reserve much
+//!   memory just by announcing a large frame.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -19,7 +23,8 @@ use tokio::sync::futures::OwnedNotified;
 
 /// The size of an ordinary receive buffer.
 pub(crate) const SMALL_BUFFER_BYTES: usize = 64 << 10;
-/// The size of a large receive buffer. It holds a produce request with a full batch of 1 MiB and its headers.
+/// The size of a large receive buffer. It holds a produce request with a full batch of 1 MiB and
+/// its headers.
 pub(crate) const LARGE_BUFFER_BYTES: usize = (1 << 20) + SMALL_BUFFER_BYTES;
 const POOLED_SMALL_BUFFERS_MAX: usize = 32;
 const POOLED_LARGE_BUFFERS_MAX: usize = 8;
@@ -33,7 +38,8 @@ const POOL_SHRINK_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct BufferPool {
     small: BufferStack,
     large: BufferStack,
-    /// Whether the [`shrink_pool_periodically`] task is active. That task is parked while the pool has nothing to free.
+    /// Whether the [`shrink_pool_periodically`] task is active. That task is parked while the pool
+    /// has nothing to free.
     is_shrink_task_active: bool,
     grown: Rc<Notify>,
 }
@@ -60,7 +66,8 @@ impl BufferStack {
     }
 }
 
-/// Periodically frees the idle buffers that a burst of requests has left in the pool. This future never completes.
+/// Periodically frees the idle buffers that a burst of requests has left in the pool. This future
+/// never completes.
 pub(crate) async fn shrink_pool_periodically(pool: &RefCell<BufferPool>) {
     let grown = pool.borrow().grown.clone();
     loop {
@@ -86,8 +93,8 @@ impl BufferPool {
         }
     }
 
-    /// Returns a buffer to the pool. The buffer is dropped instead if requests still reference it, its size is unusual, or the pool is
-    /// full.
+    /// Returns a buffer to the pool. The buffer is dropped instead if requests still reference it,
+    /// its size is unusual, or the pool is full.
     pub(crate) fn put(&mut self, mut buffer: BytesMut) {
         buffer.clear();
         if self.large.buffers.len() < POOLED_LARGE_BUFFERS_MAX
@@ -110,12 +117,14 @@ impl BufferPool {
         }
     }
 
-    /// Whether the pool has buffers that could be freed. The last small buffer does not count, because the next request will need it.
+    /// Whether the pool has buffers that could be freed. The last small buffer does not count,
+    /// because the next request will need it.
     fn has_freeable_buffers(&self) -> bool {
         self.small.buffers.len() > 1 || !self.large.buffers.is_empty()
     }
 
-    /// Frees the buffers that have not been used since the previous call of this method, but keeps one small buffer.
+    /// Frees the buffers that have not been used since the previous call of this method, but keeps
+    /// one small buffer.
     fn shrink(&mut self) {
         self.small.shrink(1);
         self.large.shrink(0);
@@ -140,16 +149,18 @@ fn align(buffer: &mut BytesMut, alignment: usize) {
 
 /// A limit on the bytes of requests in flight, which many connections can share.
 ///
-/// A frame's reservation grows as its bytes arrive. Incomplete frames could therefore fill the budget and wait for each other for ever. To
-/// prevent that deadlock, one frame at a time may exceed the limit.
+/// A frame's reservation grows as its bytes arrive. Incomplete frames could therefore fill the
+/// budget and wait for each other for ever. To prevent that deadlock, one frame at a time may
+/// exceed the limit.
 #[derive(Debug)]
 pub(crate) struct MemoryBudget {
     used: AtomicUsize,
     limit: usize,
     freed: Arc<Notify>,
     is_overdrawn: AtomicBool,
-    /// Whether a connection may be waiting for memory. The flag is set when a reservation hits the limit, and cleared when bytes are
-    /// released. It is always false in a budget that has a `parent`.
+    /// Whether a connection may be waiting for memory. The flag is set when a reservation hits the
+    /// limit, and cleared when bytes are released. It is always false in a budget that has a
+    /// `parent`.
     is_awaited: AtomicBool,
     /// The enclosing budget, to which every reservation is also charged.
     parent: Option<Arc<Self>>,
@@ -160,7 +171,8 @@ impl MemoryBudget {
         Self::with_parent(None, limit)
     }
 
-    /// Creates a child budget with its own `limit`. Every reservation in the child is also charged to `self`.
+    /// Creates a child budget with its own `limit`. Every reservation in the child is also charged
+    /// to `self`.
     pub(crate) fn child(self: &Arc<Self>, limit: usize) -> Arc<Self> {
         Self::with_parent(Some(self.clone()), limit)
     }
@@ -176,8 +188,9 @@ impl MemoryBudget {
         })
     }
 
-    /// Reserves `size` bytes if they fit into this budget and its parents. A budget in which nothing is reserved accepts any size.
-    /// Otherwise a frame that is larger than the whole budget could never be read.
+    /// Reserves `size` bytes if they fit into this budget and its parents. A budget in which
+    /// nothing is reserved accepts any size. Otherwise a frame that is larger than the whole budget
+    /// could never be read.
     pub(crate) fn try_reserve(self: &Arc<Self>, size: usize) -> Option<Reservation> {
         let mut reservation = Reservation {
             budget: self.clone(),
@@ -189,8 +202,9 @@ impl MemoryBudget {
 
     /// Adds `more` bytes to a reservation of `held` bytes, and returns whether that succeeded.
     ///
-    /// If the top-level budget is exhausted, one reservation at a time may still grow beyond its limit. `*overdraws` says whether this
-    /// reservation is that one, and is set to true when it becomes that one.
+    /// If the top-level budget is exhausted, one reservation at a time may still grow beyond its
+    /// limit. `*overdraws` says whether this reservation is that one, and is set to true when it
+    /// becomes that one.
     fn try_extend_reservation(&self, more: usize, held: usize, overdraws: &mut bool) -> bool {
         let Some(parent) = &self.parent else {
             if self.try_add_used_bytes(more, held, *overdraws) {
@@ -233,7 +247,8 @@ impl MemoryBudget {
         self.freed.notify_waiters();
     }
 
-    /// Returns a future that resolves when bytes are next released. Call this before trying to reserve, so that no release is missed.
+    /// Returns a future that resolves when bytes are next released. Call this before trying to
+    /// reserve, so that no release is missed.
     pub(crate) fn wait_for_next_release(&self) -> OwnedNotified {
         self.freed.clone().notified_owned()
     }
@@ -375,7 +390,8 @@ mod tests {
         assert_eq!(budget.used_bytes(), 0);
     }
 
-    /// Two half-received frames fill the memory budget. One of them must be allowed to exceed it, or neither could ever be completed.
+    /// Two half-received frames fill the memory budget. One of them must be allowed to exceed it,
+    /// or neither could ever be completed.
     #[test]
     fn only_one_partial_frame_may_exceed_the_budget() {
         let budget = MemoryBudget::new(100);

@@ -1,7 +1,8 @@
-//! Limits the number of connections and the rate of new connections, both for a whole listener and for each client address.
+//! Limits the number of connections and the rate of new connections, both for a whole listener and
+//! for each client address.
 //!
-//! As in Kafka (KIP-612), a connection that exceeds its address's rate is delayed by up to a second. If the rate requires a longer
-//! delay, the connection is closed.
+//! As in Kafka (KIP-612), a connection that exceeds its address's rate is delayed by up to a
+//! second. If the rate requires a longer delay, the connection is closed.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -14,14 +15,16 @@ use ottla_telemetry::clock;
 
 use crate::Bucket;
 
-/// The burst allowance for new connections: at a rate of 100 per second, a window of 1 s allows 100 connections at once. This is also
-/// the longest delay for a connection that exceeds its address's rate.
+/// The burst allowance for new connections: at a rate of 100 per second, a window of 1 s allows 100
+/// connections at once. This is also the longest delay for a connection that exceeds its address's
+/// rate.
 const RATE_WINDOW: Duration = Duration::from_secs(1);
-/// Once a listener tracks the connection rates of this many addresses, it forgets those that have been quiet long enough for their token
-/// buckets to refill.
+/// Once a listener tracks the connection rates of this many addresses, it forgets those that have
+/// been quiet long enough for their token buckets to refill.
 const ADDRESS_CLEANUP_THRESHOLD: usize = 1_024;
 
-/// The connection limits, which apply to each listener separately. Changed limits affect only new connections.
+/// The connection limits, which apply to each listener separately. Changed limits affect only new
+/// connections.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConnectionRules {
     /// `max.connections`.
@@ -83,7 +86,8 @@ pub(super) struct ConnectionRates {
 }
 
 impl ConnectionRates {
-    /// Counts a new connection against the listener's overall rate. Returns how long the listener must pause before its next `accept`.
+    /// Counts a new connection against the listener's overall rate. Returns how long the listener
+    /// must pause before its next `accept`.
     pub(super) fn record_accept(&mut self, quota: &ConnectionQuota) -> Duration {
         let Some(rate) = quota.0.load().rate else {
             return Duration::ZERO;
@@ -95,7 +99,8 @@ impl ConnectionRates {
         bucket.take(now, 1.0 / rate)
     }
 
-    /// Charges a new connection to the rate of `ip`. Returns how long the connection must wait, or `None` if it must be closed.
+    /// Charges a new connection to the rate of `ip`. Returns how long the connection must wait, or
+    /// `None` if it must be closed.
     pub(super) fn try_admit_under_ip_rate_limit(
         &mut self,
         quota: &ConnectionQuota,
@@ -116,7 +121,8 @@ impl ConnectionRates {
             .entry(ip)
             .or_insert_with(|| Bucket::new(now, RATE_WINDOW, RATE_WINDOW));
         let cost = 1.0 / rate;
-        // Take tokens only if the connection is accepted. Otherwise a client that keeps retrying would never get in.
+        // Take tokens only if the connection is accepted. Otherwise a client that keeps retrying
+        // would never get in.
         (bucket.balance(now) - cost >= -RATE_WINDOW.as_secs_f64()).then(|| bucket.take(now, cost))
     }
 }

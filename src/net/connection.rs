@@ -1,16 +1,18 @@
 //! Serves one client connection, which stays on the same data core for its whole life.
 //!
-//! The connection reads frames, starts a request for each frame, and writes the responses. It works in turns: after a limited time or
-//! number of bytes, it yields to the thread's other connections.
+//! The connection reads frames, starts a request for each frame, and writes the responses. It works
+//! in turns: after a limited time or number of bytes, it yields to the thread's other connections.
 //!
-//! - Invariant W2: requests start in order and are answered in order, but several can be waiting at once. A request in the state `Held`
-//!   prevents later requests from starting.
-//! - The connection applies back-pressure by not reading. It reads only while its requests in flight and its unsent responses are below
-//!   their limits in count and bytes. A client that does not read its responses therefore stalls itself.
-//! - A client that exceeds its quota still gets its responses, but no further request is read or started until the throttle time has passed
-//!   (KIP-219).
+//! - Invariant W2: requests start in order and are answered in order, but several can be waiting at
+//!   once. A request in the state `Held` prevents later requests from starting.
+//! - The connection applies back-pressure by not reading. It reads only while its requests in
+//!   flight and its unsent responses are below their limits in count and bytes. A client that does
+//!   not read its responses therefore stalls itself.
+//! - A client that exceeds its quota still gets its responses, but no further request is read or
+//!   started until the throttle time has passed (KIP-219).
 //! - An idle connection holds no buffer.
-//! - A connection logs one warning when it closes because of a protocol error, and none when the client disconnects between requests.
+//! - A connection logs one warning when it closes because of a protocol error, and none when the
+//!   client disconnects between requests.
 
 mod end;
 mod turn;
@@ -46,17 +48,20 @@ use crate::reply::{CloseReason, Holding, Pending, Reply, Response, Service};
 
 /// The length of a frame's size prefix.
 const SIZE_PREFIX_BYTES: usize = 4;
-/// A connection yields to the thread's other connections once it has read this many bytes, even if it has time left.
+/// A connection yields to the thread's other connections once it has read this many bytes, even if
+/// it has time left.
 const TURN_READ_BYTES_MAX: usize = 4 << 20;
 /// How long a connection may run before it yields to the thread's other connections.
 const TURN_DURATION: Duration = Duration::from_micros(500);
-/// A connection starts no further request while its unsent responses occupy at least this many bytes of memory.
+/// A connection starts no further request while its unsent responses occupy at least this many
+/// bytes of memory.
 const UNSENT_RESPONSE_BYTES_MAX: usize = 1 << 20;
-/// The factor by which a full read buffer grows, up to the size of the frame being received. The buffer grows in such steps only if
-/// the frame is longer than all earlier frames of the connection.
+/// The factor by which a full read buffer grows, up to the size of the frame being received. The
+/// buffer grows in such steps only if the frame is longer than all earlier frames of the
+/// connection.
 const BUFFER_GROWTH_FACTOR: usize = 4;
-/// When it reads a short frame, the connection asks the socket for this many extra bytes. If it gets fewer bytes than it asked for, it
-/// knows that the socket is empty, and saves a second read.
+/// When it reads a short frame, the connection asks the socket for this many extra bytes. If it
+/// gets fewer bytes than it asked for, it knows that the socket is empty, and saves a second read.
 const READ_AHEAD_BYTES: usize = 4 << 10;
 /// An idle connection frees its queues if their capacity exceeds this number of entries.
 const IDLE_QUEUE_CAPACITY_MAX: usize = 16;
@@ -68,8 +73,8 @@ pub struct ConnectionLimits {
     pub frame_bytes: u32,
     /// The maximum number of requests that have started and are not yet answered.
     pub in_flight_count: usize,
-    /// The maximum total size of the unanswered requests. A single request may exceed it. If the listener has a separate memory budget for
-    /// small requests, they are not counted here.
+    /// The maximum total size of the unanswered requests. A single request may exceed it. If the
+    /// listener has a separate memory budget for small requests, they are not counted here.
     pub in_flight_bytes: usize,
     /// `connections.max.idle.ms`. Longer times than one year are treated as one year.
     pub idle: Duration,
@@ -80,10 +85,12 @@ pub struct ConnectionLimits {
 pub(crate) struct PerThreadState {
     pub(crate) pool: RefCell<BufferPool>,
     pub(crate) budget: Arc<MemoryBudget>,
-    /// If set, frames of at most [`SMALL_BUFFER_BYTES`] bytes are charged to this budget instead of `budget`.
+    /// If set, frames of at most [`SMALL_BUFFER_BYTES`] bytes are charged to this budget instead of
+    /// `budget`.
     pub(crate) small_budget: Option<Arc<MemoryBudget>>,
     pub(crate) limits: ConnectionLimits,
-    /// A connection is closed if a partly received frame grows too little within this time. See `StallDetector`.
+    /// A connection is closed if a partly received frame grows too little within this time. See
+    /// `StallDetector`.
     pub(crate) frame_within: Duration,
 }
 
@@ -99,10 +106,11 @@ impl PerThreadState {
 /// A request that is not yet answered.
 struct UnansweredRequest {
     state: ReplyState,
-    /// The memory reservation for the request's frame. If a handler still needs parts of the frame after responding, it clones this value
-    /// so that the memory stays reserved.
+    /// The memory reservation for the request's frame. If a handler still needs parts of the frame
+    /// after responding, it clones this value so that the memory stays reserved.
     holding: Option<Holding>,
-    /// The waker of the pending reply. `None` if no reply is pending, or if the reply has not been polled yet.
+    /// The waker of the pending reply. `None` if no reply is pending, or if the reply has not been
+    /// polled yet.
     request_waker: Option<Arc<RequestWaker>>,
     stopwatch: Stopwatch,
 }
@@ -127,7 +135,8 @@ impl From<Reply> for ReplyState {
     }
 }
 
-/// The waker of one request. It marks the request as woken, so that the connection does not have to poll all its other requests.
+/// The waker of one request. It marks the request as woken, so that the connection does not have to
+/// poll all its other requests.
 struct RequestWaker {
     is_woken: AtomicBool,
     connection: Waker,
@@ -141,7 +150,8 @@ impl Wake for RequestWaker {
 }
 
 impl UnansweredRequest {
-    /// Polls the pending reply until it completes or has to wait. Returns whether `self.state` changed.
+    /// Polls the pending reply until it completes or has to wait. Returns whether `self.state`
+    /// changed.
     fn poll(&mut self, turn: &Turn, cx: &mut Context<'_>) -> bool {
         let mut changed = false;
         while let ReplyState::Waiting(pending) | ReplyState::Held(pending) = &mut self.state {
@@ -180,15 +190,17 @@ pub(crate) struct Connection<S> {
     session: Option<Rc<Session>>,
     service: S,
     shared: Rc<PerThreadState>,
-    /// The memory budget for this connection's unanswered requests. Bytes reserved here also count against the listener's budget.
+    /// The memory budget for this connection's unanswered requests. Bytes reserved here also count
+    /// against the listener's budget.
     budget: Arc<MemoryBudget>,
-    /// The received bytes that have not been split into frames yet. An idle connection's buffer has no capacity.
+    /// The received bytes that have not been split into frames yet. An idle connection's buffer has
+    /// no capacity.
     buffer: BytesMut,
     /// The size of the last frame, which predicts the size of the next one.
     last_frame: usize,
     longest_frame: usize,
-    /// The memory reserved for the frame in `buffer`: the received bytes plus room for the next read. Nothing is reserved until the frame's
-    /// size prefix has arrived.
+    /// The memory reserved for the frame in `buffer`: the received bytes plus room for the next
+    /// read. Nothing is reserved until the frame's size prefix has arrived.
     reservation: Option<Reservation>,
     /// Detects whether the incomplete frame in `buffer` has stalled.
     stall_detector: StallDetector,
@@ -197,14 +209,16 @@ pub(crate) struct Connection<S> {
     output: UnsentResponses,
     /// For each response in `output`, the stopwatch that measures the latency of its request.
     response_stopwatches: VecDeque<Stopwatch>,
-    /// Set once the connection has to close. Depending on the reason, earlier requests are still answered first (see `can_close_now`).
+    /// Set once the connection has to close. Depending on the reason, earlier requests are still
+    /// answered first (see `can_close_now`).
     end: Option<EndReason>,
     /// The client id of the first request, for log messages.
     client_id: Option<String>,
     memory_freed: Option<Pin<Box<OwnedNotified>>>,
     stopping: Pin<Box<OwnedNotified>>,
     idle: Pin<Box<Sleep>>,
-    /// Set while the client is throttled for exceeding a quota. No request starts until this timer expires.
+    /// Set while the client is throttled for exceeding a quota. No request starts until this timer
+    /// expires.
     throttle: Option<Pin<Box<Sleep>>>,
     last_active_at: Instant,
     last_read: Instant,
@@ -245,7 +259,8 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Serves the connection until it ends. Returns the reason for the end, and the client id of the first request, if any.
+    /// Serves the connection until it ends. Returns the reason for the end, and the client id of
+    /// the first request, if any.
     pub(crate) async fn serve_until_closed(mut self) -> (EndReason, Option<String>) {
         let end = std::future::poll_fn(|cx| self.poll(cx)).await;
         (end, self.client_id.take())
@@ -261,7 +276,8 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Starts requests, writes responses and reads frames, until no step can make progress or the turn is used up.
+    /// Starts requests, writes responses and reads frames, until no step can make progress or the
+    /// turn is used up.
     fn poll_turn(
         &mut self,
         turn: &Turn,
@@ -289,7 +305,8 @@ impl<S: Service> Connection<S> {
                 Poll::Pending if progress || self.poll_timers_and_signals(cx).is_ready() => {}
                 Poll::Pending => {
                     self.shrink_idle_queues();
-                    // The idle timeout also limits how long a closing connection waits for its client to read the last responses.
+                    // The idle timeout also limits how long a closing connection waits for its
+                    // client to read the last responses.
                     ready!(self.poll_idle_timeout(cx));
                     return Poll::Ready(Ok(self.end.take().unwrap_or(EndReason::Idle)));
                 }
@@ -297,7 +314,8 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Frees the queue capacity that is left over from a burst of pipelined requests, once the queues are empty.
+    /// Frees the queue capacity that is left over from a burst of pipelined requests, once the
+    /// queues are empty.
     fn shrink_idle_queues(&mut self) {
         let is_large = self
             .unanswered
@@ -311,14 +329,16 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Whether the connection has a reason to end (`self.end`), and may close now. For some reasons, such as a shutdown, it must first
-    /// send its pending responses.
+    /// Whether the connection has a reason to end (`self.end`), and may close now. For some
+    /// reasons, such as a shutdown, it must first send its pending responses.
     fn can_close_now(&self) -> bool {
         match &self.end {
             None => false,
-            // Close at once: the client is not expected to read the responses, and a stalled frame must release its memory promptly.
-            // If the client has closed its side, none of its complete requests is left unstarted. The connection starts all buffered
-            // requests before it reads again, so it has started them by the time it reads the end of the stream.
+            // Close at once: the client is not expected to read the responses, and a stalled frame
+            // must release its memory promptly. If the client has closed its side, none of its
+            // complete requests is left unstarted. The connection starts all buffered requests
+            // before it reads again, so it has started them by the time it reads the end of the
+            // stream.
             Some(
                 EndReason::Left
                 | EndReason::LeftInFrame
@@ -335,7 +355,8 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Splits complete frames off the buffer and starts their requests. Returns whether it made progress.
+    /// Splits complete frames off the buffer and starts their requests. Returns whether it made
+    /// progress.
     fn start_buffered_requests(&mut self, turn: &Turn) -> bool {
         let mut progress = false;
         while self.prepare_next_request() && !(progress && turn.is_over()) {
@@ -365,7 +386,8 @@ impl<S: Service> Connection<S> {
                 }
                 Ok(None) => break,
                 Err(fault) => {
-                    // The frame is invalid, so the connection closes, but only after it has answered the earlier requests.
+                    // The frame is invalid, so the connection closes, but only after it has
+                    // answered the earlier requests.
                     self.end = Some(EndReason::Frame(fault));
                     return true;
                 }
@@ -382,7 +404,8 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// Applies any login result or quota throttle that earlier requests have caused. Returns whether the next request may start.
+    /// Applies any login result or quota throttle that earlier requests have caused. Returns
+    /// whether the next request may start.
     fn prepare_next_request(&mut self) -> bool {
         match self
             .session
@@ -401,8 +424,8 @@ impl<S: Service> Connection<S> {
         self.may_start_request()
     }
 
-    /// Whether the next request may start. Unsent responses count towards the limits, because small requests can have large responses that
-    /// the client never reads.
+    /// Whether the next request may start. Unsent responses count towards the limits, because small
+    /// requests can have large responses that the client never reads.
     fn may_start_request(&self) -> bool {
         let last = self.unanswered.back().map(|request| &request.state);
         self.end.is_none()
@@ -433,8 +456,9 @@ impl<S: Service> Connection<S> {
         Ok(frame::cut(&mut self.buffer, limit)?.zip(self.reservation.take()))
     }
 
-    /// Reserves memory in the budget for the current frame: twice the bytes received so far, at least `SMALL_BUFFER_BYTES`, but at most the
-    /// frame's `size`. If the budget has no room, returns false and subscribes `self.memory_freed` to the next release of memory.
+    /// Reserves memory in the budget for the current frame: twice the bytes received so far, at
+    /// least `SMALL_BUFFER_BYTES`, but at most the frame's `size`. If the budget has no room,
+    /// returns false and subscribes `self.memory_freed` to the next release of memory.
     fn reserve_frame_memory(&mut self, size: usize) -> bool {
         let received = self.buffer.len() - SIZE_PREFIX_BYTES;
         let wanted = size.min((2 * received).max(SMALL_BUFFER_BYTES)).max(1);
@@ -448,8 +472,9 @@ impl<S: Service> Connection<S> {
         let small = self.shared.small_budget.as_ref();
         let small = small.filter(|_| size <= SMALL_BUFFER_BYTES);
         let widest = small.unwrap_or(&self.shared.budget);
-        // Start listening for freed memory before trying to reserve, so that memory freed in between is not missed. There is no need to
-        // listen to the connection's own budget, because whatever is freed there is also freed in the listener's budget.
+        // Start listening for freed memory before trying to reserve, so that memory freed in
+        // between is not missed. There is no need to listen to the connection's own budget, because
+        // whatever is freed there is also freed in the listener's budget.
         let memory_freed = widest.wait_for_next_release();
         let is_taken = match &mut self.reservation {
             Some(reservation) => reservation.try_grow_to(wanted),
@@ -467,7 +492,8 @@ impl<S: Service> Connection<S> {
         for request in &mut self.unanswered {
             let changed = request.poll(turn, cx);
             progress |= changed;
-            // Stop when the turn is used up. The remaining requests keep their wake-up flags, so they are polled next time.
+            // Stop when the turn is used up. The remaining requests keep their wake-up flags, so
+            // they are polled next time.
             if changed && turn.is_over() {
                 break;
             }
@@ -475,7 +501,8 @@ impl<S: Service> Connection<S> {
         progress
     }
 
-    /// Removes the completed requests from the front of `unanswered`, and queues their responses in `output`. Returns whether it removed any.
+    /// Removes the completed requests from the front of `unanswered`, and queues their responses in
+    /// `output`. Returns whether it removed any.
     fn queue_ready_responses(&mut self) -> bool {
         let mut progress = false;
         let is_decided = |request: &mut UnansweredRequest| {
@@ -502,7 +529,8 @@ impl<S: Service> Connection<S> {
         progress
     }
 
-    /// Calls `Service::finished` for each request whose response has been sent. Returns whether there were any.
+    /// Calls `Service::finished` for each request whose response has been sent. Returns whether
+    /// there were any.
     fn report_sent_responses(&mut self) -> bool {
         let count = self.response_stopwatches.len() - self.output.response_count();
         for stopwatch in self.response_stopwatches.drain(..count) {
@@ -511,7 +539,8 @@ impl<S: Service> Connection<S> {
         count > 0
     }
 
-    /// Writes queued responses. Returns `Pending` if the socket is full, in which case the task is woken when it becomes writable.
+    /// Writes queued responses. Returns `Pending` if the socket is full, in which case the task is
+    /// woken when it becomes writable.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Result<Poll<WriteOutcome>, EndReason> {
         while !self.output.is_empty() || self.stream.has_unsent_tls_bytes() {
             if self.stream.poll_write_ready(cx)?.is_pending() {
@@ -519,7 +548,8 @@ impl<S: Service> Connection<S> {
             }
             match self.output.write(&mut self.stream)? {
                 WriteOutcome::Blocked => {}
-                // Encrypted bytes are still unsent. The next iteration waits for the socket to become writable.
+                // Encrypted bytes are still unsent. The next iteration waits for the socket to
+                // become writable.
                 WriteOutcome::Done if self.stream.has_unsent_tls_bytes() => {
                     self.last_active_at = Instant::now();
                 }
@@ -561,7 +591,8 @@ impl<S: Service> Connection<S> {
         Ok(Poll::Ready(count))
     }
 
-    /// The number of bytes of the current frame that have not been read yet. Returns 0 while the frame's size is unknown.
+    /// The number of bytes of the current frame that have not been read yet. Returns 0 while the
+    /// frame's size is unknown.
     fn missing_frame_bytes(&self) -> usize {
         let size = frame::announced_size(&self.buffer, self.shared.limits.frame_bytes);
         let whole = size
@@ -589,8 +620,9 @@ impl<S: Service> Connection<S> {
 
     /// Ensures that the buffer has free space, and returns how many bytes to read into it.
     ///
-    /// A long frame gets its own buffer, and the read stops at the frame's end. The next frame of the same length then starts at the front
-    /// of a buffer, and does not have to be copied. A frame that is longer than all earlier ones is copied each time its buffer grows.
+    /// A long frame gets its own buffer, and the read stops at the frame's end. The next frame of
+    /// the same length then starts at the front of a buffer, and does not have to be copied. A
+    /// frame that is longer than all earlier ones is copied each time its buffer grows.
     fn prepare_read_buffer(&mut self) -> usize {
         let limit = self.shared.limits.frame_bytes;
         let announced = frame::announced_size(&self.buffer, limit).ok().flatten();
@@ -620,8 +652,9 @@ impl<S: Service> Connection<S> {
         missing.min(self.buffer.capacity() - received).max(1)
     }
 
-    /// Returns `Ready` if one of these events has occurred: memory was returned to the memory budget, the shutdown was signalled, a quota
-    /// throttle ended, or the frame being received has stalled.
+    /// Returns `Ready` if one of these events has occurred: memory was returned to the memory
+    /// budget, the shutdown was signalled, a quota throttle ended, or the frame being received has
+    /// stalled.
     fn poll_timers_and_signals(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let Some(memory_freed) = &mut self.memory_freed
             && memory_freed.as_mut().poll(cx).is_ready()
@@ -662,7 +695,8 @@ impl<S: Service> Connection<S> {
         Poll::Pending
     }
 
-    /// Returns `Ready` once no request is waiting and the connection has been inactive for the idle timeout.
+    /// Returns `Ready` once no request is waiting and the connection has been inactive for the idle
+    /// timeout.
     fn poll_idle_timeout(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             ready!(self.idle.as_mut().poll(cx));

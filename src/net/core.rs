@@ -1,5 +1,5 @@
-//! A *data core*, or *core* for short, is a thread of the data plane. It has its own single-threaded runtime, and serves some of a listener's
-//! connections.
+//! A *data core*, or *core* for short, is a thread of the data plane. It has its own
+//! single-threaded runtime, and serves some of a listener's connections.
 
 use std::cell::RefCell;
 use std::io;
@@ -29,8 +29,9 @@ use crate::reply::{CloseReason, Service};
 
 /// The maximum number of accepted sockets that can wait in one data core's queue.
 const QUEUED_SOCKETS_MAX: usize = 128;
-/// After this many new sockets, a thread lets its connections run. Tokio would take 128 sockets for every 61 tasks that it polls, so a
-/// flood would pile up connections that are not yet counted as unauthenticated, or are evicted but still open.
+/// After this many new sockets, a thread lets its connections run. Tokio would take 128 sockets for
+/// every 61 tasks that it polls, so a flood would pile up connections that are not yet counted as
+/// unauthenticated, or are evicted but still open.
 const NEW_SOCKETS_PER_TURN: usize = 8;
 
 /// The listener's handle to one of the threads that serve its connections.
@@ -41,12 +42,14 @@ pub(crate) struct DataCore {
     thread: JoinHandle<()>,
 }
 
-/// An accepted socket in a data core's queue. It already counts as one of that thread's connections.
+/// An accepted socket in a data core's queue. It already counts as one of that thread's
+/// connections.
 #[derive(Debug)]
 struct AssignedSocket {
     socket: TcpStream,
     peer: SocketAddr,
-    /// How long to wait before serving the connection, because the client's IP address has exceeded its connection rate quota.
+    /// How long to wait before serving the connection, because the client's IP address has exceeded
+    /// its connection rate quota.
     delay: Duration,
     count_guards: (ConnectionCountGuard, PerIpConnectionPermit),
     descriptor: Option<DescriptorGuard>,
@@ -68,13 +71,16 @@ pub(crate) struct DataCoreConfig {
     pub(crate) index: usize,
     pub(crate) limits: ConnectionLimits,
     pub(crate) budget: Arc<MemoryBudget>,
-    /// If set, small frames reserve their memory here instead of in `budget`, so that large frames cannot block them.
+    /// If set, small frames reserve their memory here instead of in `budget`, so that large frames
+    /// cannot block them.
     pub(crate) small_budget: Option<Arc<MemoryBudget>>,
     pub(crate) guard: Guard,
     pub(crate) policy: Arc<Policy>,
-    /// The maximum number of this thread's connections that can be in their TLS handshake or SASL login at once.
+    /// The maximum number of this thread's connections that can be in their TLS handshake or SASL
+    /// login at once.
     pub(crate) strangers_max: usize,
-    /// Counts the connections that were closed with `CloseReason::Refused`, for example after a failed TLS handshake or SASL login.
+    /// Counts the connections that were closed with `CloseReason::Refused`, for example after a
+    /// failed TLS handshake or SASL login.
     pub(crate) unauthenticated: Arc<Counter>,
     /// Signals the shutdown to the connections. The server sets `accepting` to false first.
     pub(crate) stopping: Arc<Notify>,
@@ -83,13 +89,14 @@ pub(crate) struct DataCoreConfig {
     pub(crate) grace: Duration,
 }
 
-/// Creates the services for the connections of a data core. It runs inside that thread's runtime, so it can spawn tasks.
+/// Creates the services for the connections of a data core. It runs inside that thread's runtime,
+/// so it can spawn tasks.
 pub trait CoreStart: Clone + Send + 'static {
     /// The service that handles the requests of one connection.
     type Service: Service;
 
-    /// Called once on each data core, with the thread's index as `core`. Returns a function that creates the service for a connection
-    /// from the given address.
+    /// Called once on each data core, with the thread's index as `core`. Returns a function that
+    /// creates the service for a connection from the given address.
     fn start(self, core: usize) -> Box<dyn Fn(SocketAddr) -> Self::Service>;
 }
 
@@ -119,8 +126,9 @@ impl DataCore {
         self.connections.load(Ordering::Acquire)
     }
 
-    /// Passes a socket to the thread. Blocks while the thread's queue is full, so that a burst of connections waits in the kernel's backlog
-    /// instead of being refused. If the thread has exited, closes the socket and returns `false`.
+    /// Passes a socket to the thread. Blocks while the thread's queue is full, so that a burst of
+    /// connections waits in the kernel's backlog instead of being refused. If the thread has
+    /// exited, closes the socket and returns `false`.
     pub(super) fn assign_socket(
         &self,
         socket: TcpStream,
@@ -142,10 +150,11 @@ impl DataCore {
             .is_ok()
     }
 
-    /// Waits for the given threads to close their connections and exit. The caller must have signalled the shutdown.
+    /// Waits for the given threads to close their connections and exit. The caller must have
+    /// signalled the shutdown.
     pub(crate) fn join_all(cores: Vec<Self>) {
-        // A thread's grace period starts when its `sockets` sender is dropped. The `collect` drops all senders before the first join, so
-        // that the grace periods run concurrently.
+        // A thread's grace period starts when its `sockets` sender is dropped. The `collect` drops
+        // all senders before the first join, so that the grace periods run concurrently.
         let threads: Vec<_> = cores.into_iter().map(|core| core.thread).collect();
         for thread in threads {
             if thread.join().is_err() {
@@ -186,7 +195,8 @@ async fn serve_assigned_sockets<F: CoreStart>(
         descriptor,
     }) = assigned.recv().await
     {
-        // Subscribe to `stopping` before checking `accepting`, so that a shutdown between the two steps is not missed.
+        // Subscribe to `stopping` before checking `accepting`, so that a shutdown between the two
+        // steps is not missed.
         let stopping = config.stopping.clone().notified_owned();
         if !config.accepting.load(Ordering::Acquire) {
             continue;
@@ -199,8 +209,8 @@ async fn serve_assigned_sockets<F: CoreStart>(
                 let unauthenticated = config.unauthenticated.clone();
                 connections.spawn_local(async move {
                     let displaced = service.wait_until_evicted();
-                    // Call `run_connection` inside `select!`. If its future were created earlier and moved in, the task would reserve
-                    // memory for two copies of the future.
+                    // Call `run_connection` inside `select!`. If its future were created earlier
+                    // and moved in, the task would reserve memory for two copies of the future.
                     let (end, client_id) = tokio::select! {
                         biased;
                         ended = run_connection(socket, peer, delay, service, authenticator, shared, stopping) => ended,
@@ -227,7 +237,8 @@ async fn serve_assigned_sockets<F: CoreStart>(
     }
 }
 
-/// Waits for `delay`, then authenticates and serves one connection. Returns why it ended, and its client id.
+/// Waits for `delay`, then authenticates and serves one connection. Returns why it ended, and its
+/// client id.
 async fn run_connection<S: Service>(
     socket: tokio::net::TcpStream,
     peer: SocketAddr,
@@ -270,12 +281,14 @@ fn configure_socket(
     socket.set_nodelay(true)?;
     if let Some(silence_max) = silence_max {
         let socket = SockRef::from(&socket);
-        // Start the keepalive probes after half of `silence_max`, to leave time for repeating a lost probe.
+        // Start the keepalive probes after half of `silence_max`, to leave time for repeating a
+        // lost probe.
         let keepalive = TcpKeepalive::new()
             .with_time(silence_max / 2)
             .with_interval((silence_max / 8).max(Duration::from_secs(1)));
         socket.set_tcp_keepalive(&keepalive)?;
-        // This timeout applies both to unanswered keepalive probes and to unacknowledged response data.
+        // This timeout applies both to unanswered keepalive probes and to unacknowledged response
+        // data.
         ottla_platform::socket::limit_unacknowledged(socket.as_fd(), silence_max)?;
     }
     tokio::net::TcpStream::from_std(socket)
@@ -285,7 +298,8 @@ fn configure_socket(
 mod tests {
     use super::*;
 
-    /// Regression: when another broker's machine lost power, the connections from that broker stayed open for ever.
+    /// Regression: when another broker's machine lost power, the connections from that broker
+    /// stayed open for ever.
     #[tokio::test]
     async fn configuring_a_silent_peer_timeout_enables_keepalive_and_the_tcp_user_timeout() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,13 +1,14 @@
 //! Keeps a node's segments and connections within its limit of file descriptors.
 //!
-//! [`shares`] divides the descriptors among segment files, clients, other nodes, HTTP and the `ottla` CLI. This module applies the
-//! resulting limits, and charges client connections to `Holdings`, which tracks and limits each client's resources.
+//! [`shares`] divides the descriptors among segment files, clients, other nodes, HTTP and the
+//! `ottla` CLI. This module applies the resulting limits, and charges client connections to
+//! `Holdings`, which tracks and limits each client's resources.
 //!
-//! - A connection is charged to its IP address until a login or the first request identifies the client. At the first request, `Holdings`
-//!   accepts or refuses the connection.
-//! - A connection that has sent no request cannot use the last eighth of the clients' descriptors. It uses a small reserve instead, the
-//!   listener's [`SpareDescriptorPool`]. So a node at its connection limit can still read first requests, and recognise other nodes and
-//!   the `ottla` CLI.
+//! - A connection is charged to its IP address until a login or the first request identifies the
+//!   client. At the first request, `Holdings` accepts or refuses the connection.
+//! - A connection that has sent no request cannot use the last eighth of the clients' descriptors.
+//!   It uses a small reserve instead, the listener's [`SpareDescriptorPool`]. So a node at its
+//!   connection limit can still read first requests, and recognise other nodes and the `ottla` CLI.
 //! - A connection whose first request was served is never closed to make room.
 
 mod accounted;
@@ -38,8 +39,8 @@ const RESOURCE_USAGE_PER_CONNECTION: Size = Size::one(IDLE_CONNECTION_BYTES as u
 pub struct Descriptors {
     shares: DescriptorLimitsByUse,
     holdings: Arc<Holdings>,
-    /// The open segment files of each data directory. `recompute_limits` holds this lock throughout, so that two concurrent calls cannot
-    /// apply their descriptor limits out of order.
+    /// The open segment files of each data directory. `recompute_limits` holds this lock
+    /// throughout, so that two concurrent calls cannot apply their descriptor limits out of order.
     directories: Mutex<Vec<SegmentFiles>>,
     node_reserve: Arc<Semaphore>,
     cli_reserve: Arc<Semaphore>,
@@ -59,7 +60,8 @@ impl Descriptors {
         Arc::new(descriptors)
     }
 
-    /// Registers the node's data directories. From now on, `Descriptors` sets each directory's limit on open segment files.
+    /// Registers the node's data directories. From now on, `Descriptors` sets each directory's
+    /// limit on open segment files.
     pub fn set_directories(&self, directories: Vec<SegmentFiles>) {
         *self.directories.lock() = directories;
         self.recompute_limits();
@@ -70,7 +72,8 @@ impl Descriptors {
         self.shares.http
     }
 
-    /// Recomputes and applies the limits on client connections and on open segment files, based on how many of each are open now.
+    /// Recomputes and applies the limits on client connections and on open segment files, based on
+    /// how many of each are open now.
     fn recompute_limits(&self) -> ClientConnectionCapacity {
         let directories = self.directories.lock();
         let uses = directories.iter().map(|files| DirectoryFileCounts {
@@ -112,8 +115,8 @@ impl ListenerDescriptorAccounting {
         }
     }
 
-    /// Accounts for a new connection's descriptor. If descriptors are scarce, this may evict another connection that has sent no request
-    /// yet. An eviction increments `refused`.
+    /// Accounts for a new connection's descriptor. If descriptors are scarce, this may evict
+    /// another connection that has sent no request yet. An eviction increments `refused`.
     pub(crate) fn reserve_descriptor(&self, address: IpAddr, refused: &Counter) -> DescriptorGuard {
         let descriptors = self.descriptors.clone();
         let room = descriptors.recompute_limits();
@@ -147,12 +150,15 @@ impl ListenerDescriptorAccounting {
 pub(crate) struct DescriptorGuard {
     descriptors: Arc<Descriptors>,
     address: IpAddr,
-    /// The pool of descriptors that this connection counts against. `None` once the connection has been refused.
+    /// The pool of descriptors that this connection counts against. `None` once the connection has
+    /// been refused.
     reservation: Option<DescriptorReservation>,
-    /// When descriptors are scarce, a new connection borrows one from the listener's `SpareDescriptorPool`. This resolves when the
-    /// connection is evicted from that pool or leaves it.
+    /// When descriptors are scarce, a new connection borrows one from the listener's
+    /// `SpareDescriptorPool`. This resolves when the connection is evicted from that pool or leaves
+    /// it.
     ///
-    /// `None` if the connection never used the pool, or once the connection's task has taken the receiver.
+    /// `None` if the connection never used the pool, or once the connection's task has taken the
+    /// receiver.
     displaced: Option<oneshot::Receiver<()>>,
 }
 
@@ -171,8 +177,9 @@ impl DescriptorGuard {
         )
     }
 
-    /// Charges the connection's file descriptor to the client that has just logged in, without waiting for its first request. Does nothing
-    /// if the connection uses one of the spare descriptors that the listener keeps for new connections.
+    /// Charges the connection's file descriptor to the client that has just logged in, without
+    /// waiting for its first request. Does nothing if the connection uses one of the spare
+    /// descriptors that the listener keeps for new connections.
     fn attribute_to_logged_in_client(&mut self, principal: &str, client_id: &str) {
         if let Some(DescriptorReservation::Ledger(hold)) = &mut self.reservation {
             let holdings = &self.descriptors.holdings;
@@ -180,22 +187,25 @@ impl DescriptorGuard {
         }
     }
 
-    /// Counts the connection's file descriptor against the client's connection limit, and fails if that limit is reached. A connection from
-    /// another node or from the `ottla` CLI may take one of the descriptors reserved for those instead. Called at the first request.
+    /// Counts the connection's file descriptor against the client's connection limit, and fails if
+    /// that limit is reached. A connection from another node or from the `ottla` CLI may take one
+    /// of the descriptors reserved for those instead. Called at the first request.
     fn charge_to_caller(
         &mut self,
         caller: CallerKind,
         principal: &str,
         client_id: &str,
     ) -> Result<(), Refusal> {
-        // Release the charge that was made when the connection was accepted, so that the connection is not counted twice.
+        // Release the charge that was made when the connection was accepted, so that the connection
+        // is not counted twice.
         self.reservation = None;
         let descriptors = &self.descriptors;
         let room = descriptors.recompute_limits();
         let reserve = match caller {
             CallerKind::Node => Some(&descriptors.node_reserve),
-            // A connection from the `ottla` CLI uses the CLI's reserve only if few file descriptors are left for ordinary clients.
-            // If it always did, long-running commands could use up the reserve before it is needed.
+            // A connection from the `ottla` CLI uses the CLI's reserve only if few file descriptors
+            // are left for ordinary clients. If it always did, long-running commands could use up
+            // the reserve before it is needed.
             CallerKind::Tool if room.free < descriptors.shares.tools => {
                 Some(&descriptors.cli_reserve)
             }

@@ -1,8 +1,10 @@
 //! Opens TCP connections to other processes.
 //!
-//! - A socket that has connected to itself is discarded. This can happen if nothing listens on a local port in the ephemeral range, and the
-//!   kernel picks that same port as the source. The connection would look like the peer, and occupy the port that the peer needs.
-//! - A host name that does not resolve is logged, so that an operator can distinguish a DNS problem from a peer that is down.
+//! - A socket that has connected to itself is discarded. This can happen if nothing listens on a
+//!   local port in the ephemeral range, and the kernel picks that same port as the source. The
+//!   connection would look like the peer, and occupy the port that the peer needs.
+//! - A host name that does not resolve is logged, so that an operator can distinguish a DNS problem
+//!   from a peer that is down.
 //! - The error of a failed connection names the addresses that the host name resolved to.
 
 use std::collections::BTreeMap;
@@ -21,14 +23,16 @@ use crate::hosts;
 /// The minimum time between two warnings about the same host.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The time of the last warning about each unreachable host. Entries are not removed, because a node connects to few different hosts.
+/// The time of the last warning about each unreachable host. Entries are not removed, because a
+/// node connects to few different hosts.
 static LAST_WARNING_TIME_BY_HOST: Mutex<BTreeMap<String, MonoMillis>> = Mutex::new(BTreeMap::new());
 
-/// Connects as [`TcpStream::connect`] does, except that a [`hosts::Detour`] for this host and port supplies the address in place of a
-/// DNS lookup. Must be called within a runtime.
+/// Connects as [`TcpStream::connect`] does, except that a [`hosts::Detour`] for this host and port
+/// supplies the address in place of a DNS lookup. Must be called within a runtime.
 ///
 /// # Errors
-/// Fails if `host` cannot be resolved or reached. Returns [`io::ErrorKind::ConnectionRefused`] if the socket has connected to itself.
+/// Fails if `host` cannot be resolved or reached. Returns [`io::ErrorKind::ConnectionRefused`] if
+/// the socket has connected to itself.
 pub async fn connect((host, port): (&str, u16)) -> io::Result<TcpStream> {
     let literal = host.parse::<IpAddr>().ok();
     let addresses = match literal.or_else(|| hosts::detour(host, port)) {
@@ -43,8 +47,9 @@ pub async fn connect((host, port): (&str, u16)) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Tries the addresses in order, and returns the first connection that succeeds. If all fail, returns the last error. The exception is an
-/// error that only says that this machine cannot use an address: it never replaces an earlier error.
+/// Tries the addresses in order, and returns the first connection that succeeds. If all fail,
+/// returns the last error. The exception is an error that only says that this machine cannot use an
+/// address: it never replaces an earlier error.
 async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let mut failure: Option<io::Error> = None;
     for address in addresses {
@@ -57,8 +62,8 @@ async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     Err(failure.unwrap_or_else(|| io::Error::other("the host name has no address")))
 }
 
-/// Whether `error` means that this machine cannot use the address at all, such as an IPv6 address on a machine without IPv6.
-/// Such an error does not show whether the peer is up.
+/// Whether `error` means that this machine cannot use the address at all, such as an IPv6 address
+/// on a machine without IPv6. Such an error does not show whether the peer is up.
 fn is_unusable_address_error(error: &io::Error) -> bool {
     let errno = error.raw_os_error().map(Errno::from_raw_os_error);
     matches!(
@@ -67,7 +72,8 @@ fn is_unusable_address_error(error: &io::Error) -> bool {
     )
 }
 
-/// Appends the IP addresses of `host`, if any are known, to the message of `error`. The error kind does not change.
+/// Appends the IP addresses of `host`, if any are known, to the message of `error`. The error kind
+/// does not change.
 pub(super) fn add_host_addresses_to_error(error: io::Error, host: &str, port: u16) -> io::Error {
     let note = match hosts::detour(host, port) {
         Some(address) => format!("; {host} last called from {address}"),
@@ -79,7 +85,8 @@ pub(super) fn add_host_addresses_to_error(error: io::Error, host: &str, port: u1
     io::Error::new(error.kind(), format!("{error}{note}"))
 }
 
-/// Resolves `host` in a separate task, so that a failure is logged even if the caller times out before the name server does.
+/// Resolves `host` in a separate task, so that a failure is logged even if the caller times out
+/// before the name server does.
 ///
 /// # Errors
 /// Fails if the name is unknown, or if the name server does not answer.
@@ -101,7 +108,8 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     looking.await.unwrap_or_else(gone)
 }
 
-/// Logs why `host` is unreachable. The warning is rate-limited, because callers retry many times per second.
+/// Logs why `host` is unreachable. The warning is rate-limited, because callers retry many times
+/// per second.
 pub(super) fn warn_unreachable(host: &str, reason: std::fmt::Arguments<'_>) {
     let now = clock::mono();
     let mut said = LAST_WARNING_TIME_BY_HOST.lock();

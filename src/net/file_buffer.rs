@@ -1,11 +1,12 @@
 //! The buffer into which a data core reads the file ranges of one write to a socket.
 //!
-//! - All connections of the thread share the buffer, and it is never cleared. It hands out only bytes that a read has filled completely,
-//!   so no client gets what was read for another.
-//! - The buffer remembers which range it begins with. This saves reads, because an append wakes all waiting fetches of its partition, and
-//!   their responses often contain the same bytes.
-//! - The remembered `FileSlice` prevents the file's bytes from changing (invariant S5). It also keeps the file open, so a thread forgets it
-//!   before it sleeps. A thread that stays busy forgets it after [`MEMORY_LIFETIME`].
+//! - All connections of the thread share the buffer, and it is never cleared. It hands out only
+//!   bytes that a read has filled completely, so no client gets what was read for another.
+//! - The buffer remembers which range it begins with. This saves reads, because an append wakes all
+//!   waiting fetches of its partition, and their responses often contain the same bytes.
+//! - The remembered `FileSlice` prevents the file's bytes from changing (invariant S5). It also
+//!   keeps the file open, so a thread forgets it before it sleeps. A thread that stays busy forgets
+//!   it after [`MEMORY_LIFETIME`].
 
 use std::cell::RefCell;
 use std::io;
@@ -15,10 +16,12 @@ use tokio::time::Instant;
 
 use crate::reply::FileSlice;
 
-/// The size of the buffer. It is small enough for the bytes to stay in the CPU cache until they are encrypted and sent.
+/// The size of the buffer. It is small enough for the bytes to stay in the CPU cache until they are
+/// encrypted and sent.
 pub(super) const FILE_BUFFER_BYTES: usize = 128 << 10;
 
-/// How long a busy thread remembers a file range. In this time, it can answer hundreds of fetches that the same append has woken.
+/// How long a busy thread remembers a file range. In this time, it can answer hundreds of fetches
+/// that the same append has woken.
 const MEMORY_LIFETIME: Duration = Duration::from_millis(10);
 
 struct RememberedRange {
@@ -74,8 +77,8 @@ fn read_unless_remembered(slice: &FileSlice, bytes: &mut [u8]) -> io::Result<()>
 
 fn read_exactly(slice: &FileSlice, bytes: &mut [u8]) -> io::Result<()> {
     let file = slice.file.file().ok_or(io::ErrorKind::UnexpectedEof)?;
-    // Wrap read errors as `ErrorKind::Other`. A read can fail with `WouldBlock` if the file is no longer at its path, and the caller
-    // would mistake that error for a full socket buffer.
+    // Wrap read errors as `ErrorKind::Other`. A read can fail with `WouldBlock` if the file is no
+    // longer at its path, and the caller would mistake that error for a full socket buffer.
     let read = file.read_at(bytes, slice.position);
     if read.map_err(io::Error::other)? < bytes.len() {
         return Err(io::ErrorKind::UnexpectedEof.into());

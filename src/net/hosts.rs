@@ -1,6 +1,7 @@
 //! What this process knows about the host names that it connects to (decision 0057).
 //!
-//! The latest result of a DNS lookup is kept only for messages. It is never used in place of a new lookup.
+//! The latest result of a DNS lookup is kept only for messages. It is never used in place of a new
+//! lookup.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -21,7 +22,8 @@ struct Host {
     connections: Vec<(IpAddr, Weak<AtomicBool>)>,
 }
 
-/// While this value lives, connections to some ports of a host go to a given address, without a DNS lookup. TLS still verifies the name.
+/// While this value lives, connections to some ports of a host go to a given address, without a DNS
+/// lookup. TLS still verifies the name.
 #[derive(Debug)]
 pub struct Detour {
     host: String,
@@ -60,8 +62,8 @@ pub(crate) fn record_lookup(host: &str, found: &[SocketAddr]) {
     host.resolved = found.iter().map(SocketAddr::ip).collect();
 }
 
-/// Returns a clause such as `; h1 resolved to 10.0.0.7`, to append to a message. It is empty for an IP address, for `localhost`, and for a
-/// name whose latest lookup failed.
+/// Returns a clause such as `; h1 resolved to 10.0.0.7`, to append to a message. It is empty for an
+/// IP address, for `localhost`, and for a name whose latest lookup failed.
 pub fn resolution_note(host: &str) -> String {
     let hosts = HOSTS.lock();
     let resolved = hosts.get(host).into_iter().flat_map(|it| &it.resolved);
@@ -72,7 +74,8 @@ pub fn resolution_note(host: &str) -> String {
     format!("; {host} resolved to {}", resolved.join(" and "))
 }
 
-/// Registers a connection for [`break_connections`]. A connection that was opened by IP address is ignored.
+/// Registers a connection for [`break_connections`]. A connection that was opened by IP address is
+/// ignored.
 pub(crate) fn record_connection(host: &str, peer: IpAddr, is_broken: &Arc<AtomicBool>) {
     if let Some(host) = HOSTS.lock().get_mut(host) {
         host.connections.retain(|(_, flag)| flag.strong_count() > 0);
@@ -80,7 +83,8 @@ pub(crate) fn record_connection(host: &str, peer: IpAddr, is_broken: &Arc<Atomic
     }
 }
 
-/// Marks the connections that reached `host` at a wrong address as broken, so that their owners replace them before the next request.
+/// Marks the connections that reached `host` at a wrong address as broken, so that their owners
+/// replace them before the next request.
 pub fn break_connections(host: &str, is_wrong: impl Fn(IpAddr) -> bool) {
     let hosts = HOSTS.lock();
     let connections = hosts.get(host).into_iter().flat_map(|it| &it.connections);

@@ -1,11 +1,12 @@
-//! The network layer: listeners, the threads (*data cores*) that serve their connections, and connections to other
-//! nodes.
+//! The network layer: listeners, the threads (*data cores*) that serve their connections, and
+//! connections to other nodes.
 //!
-//! A listener assigns each accepted connection to a data core. This crate handles framing, ordering and authentication, and passes
-//! each request to a `Service`, which interprets it.
+//! A listener assigns each accepted connection to a data core. This crate handles framing, ordering
+//! and authentication, and passes each request to a `Service`, which interprets it.
 //!
 //! - A connection stays on its thread, which both reads its requests and writes its responses.
-//! - There are limits on the number of connections, on the number and size of requests in flight, and on the buffers in one write call.
+//! - There are limits on the number of connections, on the number and size of requests in flight,
+//!   and on the buffers in one write call.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 

@@ -1,6 +1,8 @@
-//! Binds a port, accepts connections, and assigns each connection to the data core with the fewest connections.
+//! Binds a port, accepts connections, and assigns each connection to the data core with the fewest
+//! connections.
 //!
-//! - The socket does not use `SO_REUSEPORT`, so a port that is already in use causes an error at startup.
+//! - The socket does not use `SO_REUSEPORT`, so a port that is already in use causes an error at
+//!   startup.
 //! - A new connection that exceeds `max.connections` or `max.connections.per.ip` is closed at once.
 //! - A node's listeners also stay within the limits of its [`Descriptors`].
 
@@ -26,12 +28,14 @@ use super::descriptors::{Descriptors, ListenerDescriptorAccounting};
 
 /// The pause after `accept` has failed, for example because no file descriptors are left.
 const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(100);
-/// The timeout of the test connection that checks whether something on this machine is already listening at an address.
+/// The timeout of the test connection that checks whether something on this machine is already
+/// listening at an address.
 const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Small requests get their own memory budget, whose size is `ListenerConfig::in_flight_bytes` divided by this number.
+/// Small requests get their own memory budget, whose size is `ListenerConfig::in_flight_bytes`
+/// divided by this number.
 const SMALL_REQUEST_BUDGET_DIVISOR: usize = 8;
-/// A listener allows `in_flight_bytes / SMALL_BUFFER_BYTES` unauthenticated connections, because each may hold one small buffer. That
-/// number is clamped to this minimum and maximum.
+/// A listener allows `in_flight_bytes / SMALL_BUFFER_BYTES` unauthenticated connections, because
+/// each may hold one small buffer. That number is clamped to this minimum and maximum.
 const UNAUTHENTICATED_CONNECTION_LIMIT_BOUNDS: (usize, usize) = (256, 4_096);
 
 /// The settings and limits of a listener and its data cores.
@@ -43,7 +47,8 @@ pub struct ListenerConfig {
     pub quota: Arc<ConnectionQuota>,
     /// The encryption and authentication that the listener requires.
     pub policy: Arc<Policy>,
-    /// The memory budget, in bytes, for the unanswered requests of all connections. Small requests may have an additional budget.
+    /// The memory budget, in bytes, for the unanswered requests of all connections. Small requests
+    /// may have an additional budget.
     pub in_flight_bytes: usize,
     /// The limits of each connection.
     pub connection: ConnectionLimits,
@@ -54,7 +59,8 @@ pub struct ListenerConfig {
 /// Why the server did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Binding the socket failed, for example because the port is in use or the address does not belong to this machine.
+    /// Binding the socket failed, for example because the port is in use or the address does not
+    /// belong to this machine.
     #[error("cannot listen on {address}: {source}")]
     Bind {
         /// The address that could not be bound.
@@ -70,19 +76,20 @@ pub enum StartError {
 /// The settings that protect a listener against stalled connections and dead peers.
 #[derive(Clone, Copy, Debug)]
 pub struct Guard {
-    /// A connection is closed if an incomplete frame makes almost no progress for this long. It may be closed sooner while other
-    /// connections are waiting for memory.
+    /// A connection is closed if an incomplete frame makes almost no progress for this long. It may
+    /// be closed sooner while other connections are waiting for memory.
     pub frame_within: Duration,
-    /// The size of a separate memory budget for small frames (at most 64 KiB), so that large frames cannot block the small ones. With
-    /// `None`, all frames share one budget.
+    /// The size of a separate memory budget for small frames (at most 64 KiB), so that large frames
+    /// cannot block the small ones. With `None`, all frames share one budget.
     pub small_in_flight_bytes: Option<usize>,
-    /// How long the peer may leave keepalive probes and sent data unacknowledged. With `None`, TCP keepalive is not enabled, and the
-    /// system's default timeout applies to sent data.
+    /// How long the peer may leave keepalive probes and sent data unacknowledged. With `None`, TCP
+    /// keepalive is not enabled, and the system's default timeout applies to sent data.
     pub silence_max: Option<Duration>,
 }
 
 impl Default for Guard {
-    /// The default timeouts suit client listeners. A frame may stall for a minute, longer than a client's usual request timeout.
+    /// The default timeouts suit client listeners. A frame may stall for a minute, longer than a
+    /// client's usual request timeout.
     fn default() -> Self {
         Self {
             frame_within: Duration::from_mins(1),
@@ -95,15 +102,18 @@ impl Default for Guard {
 /// The sizes of the kernel's queue and buffers for a listener and its connections.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SocketOptions {
-    /// The maximum number of connections that wait to be accepted. The system's own limit applies if it is lower.
+    /// The maximum number of connections that wait to be accepted. The system's own limit applies
+    /// if it is lower.
     pub backlog: i32,
     /// The size of each connection's send buffer, in bytes. With `None`, the kernel tunes the size.
     pub send_buffer_size: Option<usize>,
-    /// The size of each connection's receive buffer, in bytes. With `None`, the kernel tunes the size.
+    /// The size of each connection's receive buffer, in bytes. With `None`, the kernel tunes the
+    /// size.
     pub receive_buffer_size: Option<usize>,
 }
 
-/// A bound socket that is not served yet. Binding is a separate step, so that a node with a port conflict fails before it changes anything.
+/// A bound socket that is not served yet. Binding is a separate step, so that a node with a port
+/// conflict fails before it changes anything.
 #[derive(Debug)]
 pub struct Listener {
     name: String,
@@ -113,7 +123,8 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Binds the listener `name` to `address`. Port 0 selects a free port. `[::]` listens on all of the machine's IPv6 and IPv4 addresses.
+    /// Binds the listener `name` to `address`. Port 0 selects a free port. `[::]` listens on all of
+    /// the machine's IPv6 and IPv4 addresses.
     ///
     /// # Errors
     /// Returns `StartError::Bind`. A retry is pointless until the cause has been fixed.
@@ -132,7 +143,8 @@ impl Listener {
                 // Accept IPv4 too, regardless of the machine's default (see bindv6only in ipv6(7)).
                 socket.set_only_v6(false)?;
             }
-            // Accepted connections inherit these sizes. The receive buffer's size must be set before the TCP handshake to take effect.
+            // Accepted connections inherit these sizes. The receive buffer's size must be set
+            // before the TCP handshake to take effect.
             if let Some(size) = options.send_buffer_size {
                 socket.set_send_buffer_size(size)?;
             }
@@ -167,7 +179,8 @@ impl Listener {
         self.descriptors = Some(descriptors);
     }
 
-    /// The node's accounting of file descriptors, or `None` if `set_descriptors` has not been called.
+    /// The node's accounting of file descriptors, or `None` if `set_descriptors` has not been
+    /// called.
     pub fn descriptors(&self) -> Option<&Descriptors> {
         self.descriptors.as_deref()
     }
@@ -182,21 +195,25 @@ impl Listener {
         self.socket
     }
 
-    /// The bound address. If port 0 was requested, the address contains the port that the system chose.
+    /// The bound address. If port 0 was requested, the address contains the port that the system
+    /// chose.
     pub fn local_address(&self) -> SocketAddr {
         self.address
     }
 }
 
-/// Binds `socket`, even if connections of an earlier process linger on the port. Fails if another process is listening there.
+/// Binds `socket`, even if connections of an earlier process linger on the port. Fails if another
+/// process is listening there.
 ///
-/// On Linux, `SO_REUSEADDR` does exactly that. On macOS, the option would also allow binding `127.0.0.1:9092` while another process
-/// listens on `*:9092`, or the reverse. So on macOS, the first attempt is made without the option.
+/// On Linux, `SO_REUSEADDR` does exactly that. On macOS, the option would also allow binding
+/// `127.0.0.1:9092` while another process listens on `*:9092`, or the reverse. So on macOS, the
+/// first attempt is made without the option.
 fn bind_unless_another_process_listens(socket: &Socket, address: SocketAddr) -> io::Result<()> {
     if !ottla_platform::uses_linux_calls() {
         match socket.bind(&address.into()) {
-            // Set `SO_REUSEADDR` even though the bind has succeeded without it. This branch also runs on Linux (with `OTTLA_PORTABLE=1`),
-            // where the next process can reuse the port only if this socket had the option too.
+            // Set `SO_REUSEADDR` even though the bind has succeeded without it. This branch also
+            // runs on Linux (with `OTTLA_PORTABLE=1`), where the next process can reuse the port
+            // only if this socket had the option too.
             Ok(()) => return socket.set_reuse_address(true),
             Err(error)
                 if error.kind() == io::ErrorKind::AddrInUse
@@ -216,7 +233,8 @@ fn is_something_listening_at(mut address: SocketAddr) -> bool {
     TcpStream::connect_timeout(&address, LOCAL_CONNECT_TIMEOUT).is_ok()
 }
 
-/// Whether `error`, from binding `[::]`, means that IPv6 is unavailable or disabled on this machine.
+/// Whether `error`, from binding `[::]`, means that IPv6 is unavailable or disabled on this
+/// machine.
 fn is_ipv6_unavailable(error: &io::Error) -> bool {
     let errno = error.raw_os_error().map(Errno::from_raw_os_error);
     matches!(errno, Some(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL))
@@ -228,9 +246,11 @@ pub struct ConnectionCounts {
     /// The listener's name.
     pub listener: String,
     pub accepted: Counter,
-    /// Counts the connections that the accept thread refused or evicted, because of a limit on the number or the rate of connections.
+    /// Counts the connections that the accept thread refused or evicted, because of a limit on the
+    /// number or the rate of connections.
     pub refused: Counter,
-    /// Counts the connections that were closed with `CloseReason::Refused`, for example after a failed TLS handshake or SASL login.
+    /// Counts the connections that were closed with `CloseReason::Refused`, for example after a
+    /// failed TLS handshake or SASL login.
     pub unauthenticated: Arc<Counter>,
     open_by_core: Vec<Arc<AtomicUsize>>,
 }
@@ -244,7 +264,8 @@ impl ConnectionCounts {
     }
 }
 
-/// A running listener and its data cores. Dropping it starts the same shutdown as `stop`, but does not wait for the threads.
+/// A running listener and its data cores. Dropping it starts the same shutdown as `stop`, but does
+/// not wait for the threads.
 #[derive(Debug)]
 pub struct Server {
     counts: Arc<ConnectionCounts>,
@@ -258,14 +279,16 @@ pub struct Server {
 /// The accept thread, and the means to wake it.
 #[derive(Debug)]
 struct AcceptThread {
-    /// A write to this pipe wakes the accept thread so that it can exit. The alternatives are unreliable. Shutting down the listening
-    /// socket wakes the thread only on Linux. Connecting to the socket fails if the machine has lost the address or the backlog is full.
+    /// A write to this pipe wakes the accept thread so that it can exit. The alternatives are
+    /// unreliable. Shutting down the listening socket wakes the thread only on Linux. Connecting to
+    /// the socket fails if the machine has lost the address or the backlog is full.
     waker: PipeWriter,
     thread: JoinHandle<Vec<DataCore>>,
 }
 
 impl Server {
-    /// Starts the data cores and the accept thread. Small requests get a separate budget, in addition to `config.in_flight_bytes`.
+    /// Starts the data cores and the accept thread. Small requests get a separate budget, in
+    /// addition to `config.in_flight_bytes`.
     ///
     /// # Errors
     /// Returns `StartError::Core` if a thread or its runtime cannot be created.
@@ -281,7 +304,8 @@ impl Server {
         Self::start_guarded(listener, config, guard, start)
     }
 
-    /// Like `start`, but `guard` specifies the timeouts for stalled connections and the memory budget for small requests.
+    /// Like `start`, but `guard` specifies the timeouts for stalled connections and the memory
+    /// budget for small requests.
     ///
     /// # Errors
     /// Fails in the same cases as `start`.
@@ -292,7 +316,8 @@ impl Server {
         start: &F,
     ) -> Result<Self, StartError> {
         let (woken, waker) = io::pipe().map_err(StartError::Core)?;
-        // Make the socket non-blocking. Otherwise `accept` could block if a client disconnects after `poll` has reported it.
+        // Make the socket non-blocking. Otherwise `accept` could block if a client disconnects
+        // after `poll` has reported it.
         listener
             .socket
             .set_nonblocking(true)
@@ -367,9 +392,11 @@ impl Server {
         self.address
     }
 
-    /// Stops accepting connections, gives the requests in flight the grace period to finish, and waits for the threads to exit.
+    /// Stops accepting connections, gives the requests in flight the grace period to finish, and
+    /// waits for the threads to exit.
     ///
-    /// Before calling this, wake any requests that are waiting for an event. Otherwise they delay the shutdown by up to the grace period.
+    /// Before calling this, wake any requests that are waiting for an event. Otherwise they delay
+    /// the shutdown by up to the grace period.
     pub fn stop(self) {
         Self::stop_all(vec![self]);
     }
@@ -386,7 +413,8 @@ impl Server {
         DataCore::join_all(cores);
     }
 
-    /// Stops accepting connections, and returns the accept thread. The port is released when that thread has exited.
+    /// Stops accepting connections, and returns the accept thread. The port is released when that
+    /// thread has exited.
     fn stop_accepting(&self, mut acceptor: AcceptThread) -> JoinHandle<Vec<DataCore>> {
         self.accepting.store(false, Ordering::Release);
         // The write fails only if the thread has exited already.
@@ -404,7 +432,8 @@ impl Drop for Server {
     }
 }
 
-/// The state of the thread that accepts connections, applies the connection limits, and assigns each connection to a data core.
+/// The state of the thread that accepts connections, applies the connection limits, and assigns
+/// each connection to a data core.
 struct AcceptLoop {
     counts: Arc<ConnectionCounts>,
     socket: TcpListener,
@@ -428,7 +457,8 @@ impl AcceptLoop {
             }
             match waited.and_then(|()| self.socket.accept()) {
                 Ok((socket, peer)) => {
-                    // A dual-stack socket reports IPv4 peers in the form ::ffff:1.2.3.4. Convert such an address to plain IPv4.
+                    // A dual-stack socket reports IPv4 peers in the form ::ffff:1.2.3.4. Convert
+                    // such an address to plain IPv4.
                     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                     self.on_accept(socket, peer);
                     sleep_blocking(self.rates.record_accept(&self.quota));
@@ -550,7 +580,8 @@ mod tests {
         Server::start(listener, &config, service).unwrap()
     }
 
-    /// Holds the data core at a barrier. For each new socket, it then reports how many earlier sockets' tasks have not run yet.
+    /// Holds the data core at a barrier. For each new socket, it then reports how many earlier
+    /// sockets' tasks have not run yet.
     #[derive(Clone)]
     struct BacklogProbe(Arc<Barrier>, SyncSender<usize>);
 
@@ -569,7 +600,8 @@ mod tests {
         }
     }
 
-    /// Regression: a thread took sockets faster than it ran their tasks, so a flood could exceed the limit on unauthenticated connections.
+    /// Regression: a thread took sockets faster than it ran their tasks, so a flood could exceed
+    /// the limit on unauthenticated connections.
     #[test]
     fn a_thread_serves_its_connections_during_a_burst_of_new_ones() {
         const BURST: usize = 64;
@@ -591,7 +623,8 @@ mod tests {
         server.stop();
     }
 
-    /// Regression: the data cores' grace periods ran one after the other, so a shutdown took ten seconds per thread.
+    /// Regression: the data cores' grace periods ran one after the other, so a shutdown took ten
+    /// seconds per thread.
     #[test]
     fn the_shutdown_grace_periods_of_all_threads_run_concurrently() {
         const THREADS_PER_SERVER: usize = 8;
@@ -618,13 +651,14 @@ mod tests {
         drop(clients);
     }
 
-    /// Regression: the shutdown used to wake the accept thread by connecting to the listener. So the node could not shut down after a
-    /// network interface had lost its address.
+    /// Regression: the shutdown used to wake the accept thread by connecting to the listener. So
+    /// the node could not shut down after a network interface had lost its address.
     #[test]
     fn an_unreachable_listener_can_still_be_stopped() {
         let mut server = start_server(1, Duration::from_secs(5), &UnresponsiveService::default());
         let real = server.address;
-        // Simulate a network interface that has lost its address: no connection to port 0 can succeed.
+        // Simulate a network interface that has lost its address: no connection to port 0 can
+        // succeed.
         server.address = "127.0.0.1:0".parse().unwrap();
         let (stop, stopped) = sync_channel(1);
         std::thread::spawn(move || {

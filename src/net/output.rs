@@ -1,11 +1,13 @@
 //! The queue of responses that are waiting to be written to one socket.
 //!
-//! Pieces of several responses share one `writev`, and a file range starts in the same TCP segment as the header before it. A range that
-//! cannot use `sendfile` is read just before the write, into the thread's buffer. Bytes that the socket does not accept are read again
-//! later, so a slow client holds no copy of them.
+//! Pieces of several responses share one `writev`, and a file range starts in the same TCP segment
+//! as the header before it. A range that cannot use `sendfile` is read just before the write, into
+//! the thread's buffer. Bytes that the socket does not accept are read again later, so a slow
+//! client holds no copy of them.
 //!
-//! Each call of `UnsentResponses::write` writes a bounded amount, so that other connections on the same thread can run in between. The
-//! queue itself is unbounded, so the connection checks the queue's size before starting further requests.
+//! Each call of `UnsentResponses::write` writes a bounded amount, so that other connections on the
+//! same thread can run in between. The queue itself is unbounded, so the connection checks the
+//! queue's size before starting further requests.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -22,17 +24,19 @@ use crate::reply::{FileSlice, Holding, Response};
 
 /// The maximum number of buffers in one `writev`.
 const WRITEV_SLICES_MAX: usize = 32;
-/// `UnsentResponses::write` returns once it has written at least this many bytes, so that other connections can run.
+/// `UnsentResponses::write` returns once it has written at least this many bytes, so that other
+/// connections can run.
 const YIELD_AFTER_BYTES: usize = 1 << 20;
-/// `UnsentResponses::write` returns after this time even if it has written little, because reading files that are not in the page cache is
-/// slow.
+/// `UnsentResponses::write` returns after this time even if it has written little, because reading
+/// files that are not in the page cache is slow.
 const YIELD_AFTER_TIME: Duration = Duration::from_millis(2);
 
 #[derive(Debug)]
 enum ResponsePart {
     Bytes(Bytes),
     File(FileSlice),
-    /// Marks the end of a response. The request's share of the memory budget is released when this item leaves the queue.
+    /// Marks the end of a response. The request's share of the memory budget is released when this
+    /// item leaves the queue.
     End {
         _holding: Option<Holding>,
     },
@@ -45,7 +49,8 @@ pub(crate) enum WriteOutcome {
     Done,
     /// The socket's send buffer is full.
     Blocked,
-    /// The call has reached `YIELD_AFTER_BYTES` or `YIELD_AFTER_TIME`, so the connection should let other connections run.
+    /// The call has reached `YIELD_AFTER_BYTES` or `YIELD_AFTER_TIME`, so the connection should let
+    /// other connections run.
     Yield,
 }
 
@@ -73,7 +78,8 @@ impl UnsentResponses {
         self.size
     }
 
-    /// Queues a response. `holding` is the request's share of the memory budget, and is kept until the last byte has been written.
+    /// Queues a response. `holding` is the request's share of the memory budget, and is kept until
+    /// the last byte has been written.
     pub(crate) fn push(&mut self, response: Response, holding: Option<Holding>) {
         let mut files = response.files;
         for piece in response.segments.pieces {
@@ -86,7 +92,8 @@ impl UnsentResponses {
                     let index = usize::try_from(range.token).unwrap_or(usize::MAX);
                     match files.get_mut(index) {
                         Some(file) => ResponsePart::File(file.clone()),
-                        // This node built the response itself, so a missing file range is a bug and cannot result from bad input.
+                        // This node built the response itself, so a missing file range is a bug and
+                        // cannot result from bad input.
                         None => unreachable!("a response names file {index} of {}", files.len()),
                     }
                 }
@@ -97,7 +104,8 @@ impl UnsentResponses {
         self.response_count += 1;
     }
 
-    /// Writes queued responses until the socket is full, the queue is empty, or `YIELD_AFTER_BYTES` or `YIELD_AFTER_TIME` is reached.
+    /// Writes queued responses until the socket is full, the queue is empty, or `YIELD_AFTER_BYTES`
+    /// or `YIELD_AFTER_TIME` is reached.
     pub(super) fn write(&mut self, stream: &mut Stream) -> io::Result<WriteOutcome> {
         let mut turn = YIELD_AFTER_BYTES;
         let end = Instant::now() + YIELD_AFTER_TIME;
@@ -144,9 +152,11 @@ impl UnsentResponses {
         }
     }
 
-    /// Writes the front of the queue with one call, and returns the number of bytes that the stream has accepted.
+    /// Writes the front of the queue with one call, and returns the number of bytes that the stream
+    /// has accepted.
     ///
-    /// It stops before a range that can use `sendfile`. After the deadline `end`, it reads only the first two parts of the queue.
+    /// It stops before a range that can use `sendfile`. After the deadline `end`, it reads only the
+    /// first two parts of the queue.
     fn write_front(
         &self,
         stream: &mut Stream,

@@ -1,11 +1,14 @@
 //! Detects a client that stalls in the middle of a frame.
 //!
-//! The received part of a frame counts against the memory budget. A stalled client would hold that memory for as long as its connection
-//! lives, and block other clients. Progress is therefore checked several times per *window*, a period as long as the stall timeout.
+//! The received part of a frame counts against the memory budget. A stalled client would hold that
+//! memory for as long as its connection lives, and block other clients. Progress is therefore
+//! checked several times per *window*, a period as long as the stall timeout.
 //!
-//! - Time counts only while the connection is trying to read. A frame that waits for the budget has not stalled.
+//! - Time counts only while the connection is trying to read. A frame that waits for the budget has
+//!   not stalled.
 //! - In each window, a frame must either complete or grow by `SMALL_BUFFER_BYTES`.
-//! - While other connections wait for the budget, the frame must also make some progress between any two checks.
+//! - While other connections wait for the budget, the frame must also make some progress between
+//!   any two checks.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -23,12 +26,14 @@ const PROGRESS_CHECKS_PER_STALL_TIMEOUT: u32 = 12;
 pub(crate) struct StallDetector {
     within: Duration,
     window: Option<FrameProgressSamples>,
-    /// The timer for the next progress check. It is not reset for every frame, which saves work, so it may still have an earlier frame's
-    /// deadline. If it fires too early for that reason, `poll_stalled` corrects the deadline.
+    /// The timer for the next progress check. It is not reset for every frame, which saves work, so
+    /// it may still have an earlier frame's deadline. If it fires too early for that reason,
+    /// `poll_stalled` corrects the deadline.
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// One period over which a frame's progress is measured. Each field holds a time, and the number of bytes received by that time.
+/// One period over which a frame's progress is measured. Each field holds a time, and the number of
+/// bytes received by that time.
 #[derive(Clone, Copy, Debug)]
 struct FrameProgressSamples {
     begin: (Instant, usize),
@@ -46,7 +51,8 @@ impl FrameProgressSamples {
 }
 
 impl StallDetector {
-    /// `within` is the stall timeout: a frame has stalled if it grows by less than `SMALL_BUFFER_BYTES` in that time.
+    /// `within` is the stall timeout: a frame has stalled if it grows by less than
+    /// `SMALL_BUFFER_BYTES` in that time.
     pub(crate) fn new(within: Duration) -> Self {
         Self {
             within,
@@ -55,13 +61,15 @@ impl StallDetector {
         }
     }
 
-    /// Stops measuring progress. Called when the frame is complete, or when the connection is not trying to read.
+    /// Stops measuring progress. Called when the frame is complete, or when the connection is not
+    /// trying to read.
     pub(crate) fn reset(&mut self) {
         self.window = None;
     }
 
-    /// Returns `Ready` once the current frame has stalled. `received` is the number of its bytes that have arrived. `is_awaited` says
-    /// whether other connections are waiting for room in the memory budget.
+    /// Returns `Ready` once the current frame has stalled. `received` is the number of its bytes
+    /// that have arrived. `is_awaited` says whether other connections are waiting for room in the
+    /// memory budget.
     pub(crate) fn poll_stalled(
         &mut self,
         received: usize,

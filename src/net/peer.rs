@@ -1,13 +1,16 @@
 //! An outgoing connection, which can have several requests in flight.
 //!
-//! Callers write their requests one at a time. A background task reads the responses, which arrive in the same order.
+//! Callers write their requests one at a time. A background task reads the responses, which arrive
+//! in the same order.
 //!
-//! - Each response must match the oldest pending request. Any other correlation id breaks the connection.
+//! - Each response must match the oldest pending request. Any other correlation id breaks the
+//!   connection.
 //! - The number of pending requests is limited. A further request waits for a free slot.
-//! - The receive buffer grows as bytes arrive, so an announced length alone causes no large allocation.
+//! - The receive buffer grows as bytes arrive, so an announced length alone causes no large
+//!   allocation.
 //! - The task detects a closed connection immediately, even if no request is pending.
-//! - A broken connection stays broken, and the caller must open a new one. A connection also counts as broken shortly before its SASL
-//!   session expires.
+//! - A broken connection stays broken, and the caller must open a new one. A connection also counts
+//!   as broken shortly before its SASL session expires.
 
 mod secure;
 
@@ -35,8 +38,8 @@ use super::{dial, hosts};
 
 /// The length of a correlation id, which is also the minimum length of a response.
 const CORRELATION_ID_BYTES: usize = 4;
-/// How long a receive buffer is reused before it is replaced. Reuse avoids expensive page faults. But a buffer that was never replaced
-/// would stay large forever after one large response.
+/// How long a receive buffer is reused before it is replaced. Reuse avoids expensive page faults.
+/// But a buffer that was never replaced would stay large forever after one large response.
 const RECEIVE_BUFFER_LIFETIME: Duration = Duration::from_secs(5);
 
 /// The fraction of a SASL session's lifetime during which new requests may start.
@@ -49,14 +52,16 @@ pub struct PeerLimits {
     pub in_flight_count: usize,
     /// The maximum size of a response.
     pub response_bytes: usize,
-    /// The timeout of each step of connecting: the TCP connection, the TLS handshake and each SASL request.
+    /// The timeout of each step of connecting: the TCP connection, the TLS handshake and each SASL
+    /// request.
     pub connect: Duration,
-    /// How long sent bytes may stay unacknowledged before the kernel closes the connection. `None` uses the system's default, which is
-    /// several minutes.
+    /// How long sent bytes may stay unacknowledged before the kernel closes the connection. `None`
+    /// uses the system's default, which is several minutes.
     pub unacknowledged: Option<Duration>,
 }
 
-/// The reason why a request got no response. If the request was sent, the peer may still have acted on it.
+/// The reason why a request got no response. If the request was sent, the peer may still have acted
+/// on it.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
     /// The TCP connection could not be established, so the request was not sent.
@@ -71,7 +76,8 @@ pub enum PeerError {
     /// The connection ended.
     #[error("the connection was lost: {0}")]
     Closed(#[source] io::Error),
-    /// The request was not sent or not answered in time. A timeout on an open connection marks that connection as broken.
+    /// The request was not sent or not answered in time. A timeout on an open connection marks that
+    /// connection as broken.
     #[error("timeout: no answer within {} ms", after.as_millis())]
     Timeout {
         /// The timeout that expired.
@@ -109,7 +115,8 @@ pub struct PeerConnection {
     received_bytes: Arc<AtomicU64>,
     /// After this time no new request should start, because the SASL session is about to expire.
     session_usable_until: Option<Instant>,
-    /// The task that reads responses. It owns half of the stream, so it must be aborted to close the socket.
+    /// The task that reads responses. It owns half of the stream, so it must be aborted to close
+    /// the socket.
     reader: AbortHandle,
 }
 
@@ -128,7 +135,8 @@ struct Writer {
     may_have_sent_partial_frame: bool,
 }
 
-/// A request that is waiting for its response. It counts against `PeerLimits::in_flight_count` until it is dropped.
+/// A request that is waiting for its response. It counts against `PeerLimits::in_flight_count`
+/// until it is dropped.
 #[derive(Debug)]
 struct PendingRequest {
     correlation_id: i32,
@@ -144,7 +152,8 @@ impl Future for Awaited {
     type Output = Result<Bytes, PeerError>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
-        // A dropped sender means that the reading task exited before it reached this request, so report the connection as closed.
+        // A dropped sender means that the reading task exited before it reached this request, so
+        // report the connection as closed.
         let closed = |_| Err(PeerError::Closed(io::ErrorKind::ConnectionReset.into()));
         Pin::new(&mut self.0)
             .poll(task)
@@ -153,8 +162,9 @@ impl Future for Awaited {
 }
 
 impl PeerConnection {
-    /// Connects to `host:port`, and runs the TLS handshake and the login if `security` requires them. If the peer refuses either step,
-    /// tries again with `security.fallback`, if there is one. Must be called within a Tokio runtime, because it spawns a task.
+    /// Connects to `host:port`, and runs the TLS handshake and the login if `security` requires
+    /// them. If the peer refuses either step, tries again with `security.fallback`, if there is
+    /// one. Must be called within a Tokio runtime, because it spawns a task.
     ///
     /// # Errors
     /// Returns the [`PeerError`] of the last attempt.
@@ -258,12 +268,14 @@ impl PeerConnection {
         self.peer_ip
     }
 
-    /// The total number of response bytes received on this connection. Includes an incomplete response, but no size prefixes.
+    /// The total number of response bytes received on this connection. Includes an incomplete
+    /// response, but no size prefixes.
     pub fn received_bytes(&self) -> u64 {
         self.received_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether the connection must be replaced, because it has failed or its SASL session is about to expire.
+    /// Whether the connection must be replaced, because it has failed or its SASL session is about
+    /// to expire.
     pub fn is_broken(&self) -> bool {
         self.is_broken.load(Ordering::Acquire)
             || self
@@ -271,11 +283,13 @@ impl PeerConnection {
                 .is_some_and(|stale| Instant::now() >= stale)
     }
 
-    /// Sends a request, and returns the response without its size prefix. `encode` receives the correlation id and builds the request
-    /// frame. If the future is dropped after the request was sent, the response is read and discarded.
+    /// Sends a request, and returns the response without its size prefix. `encode` receives the
+    /// correlation id and builds the request frame. If the future is dropped after the request was
+    /// sent, the response is read and discarded.
     ///
     /// # Errors
-    /// Returns a [`PeerError`] if encoding or the connection fails, or if no valid response arrives before the timeout `within`.
+    /// Returns a [`PeerError`] if encoding or the connection fails, or if no valid response arrives
+    /// before the timeout `within`.
     pub async fn call(
         &self,
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
@@ -285,8 +299,8 @@ impl PeerConnection {
             .await
     }
 
-    /// Sends a request, and returns a future for its response. The timeout `within` applies only to sending, not to the wait for the
-    /// response.
+    /// Sends a request, and returns a future for its response. The timeout `within` applies only to
+    /// sending, not to the wait for the response.
     ///
     /// # Errors
     /// Returns a [`PeerError`] if the request cannot be encoded, or cannot be sent in time.
@@ -302,7 +316,8 @@ impl PeerConnection {
     /// Sends a request to which the peer sends no response.
     ///
     /// # Errors
-    /// Returns a [`PeerError`] if the request cannot be encoded, or cannot be sent in the time `within`.
+    /// Returns a [`PeerError`] if the request cannot be encoded, or cannot be sent in the time
+    /// `within`.
     pub async fn tell(
         &self,
         encode: impl FnOnce(i32) -> Result<Segments, EncodeError>,
@@ -337,7 +352,8 @@ impl PeerConnection {
         let permit = Arc::clone(&self.in_flight_permits).acquire_owned().await;
         let permit = permit.map_err(|_| not_connected(()))?;
         let (answer, answered) = oneshot::channel();
-        // Hold the lock during the write, so that the pending requests are queued in the order in which they are sent.
+        // Hold the lock during the write, so that the pending requests are queued in the order in
+        // which they are sent.
         let mut writer = self.writer.lock().await;
         let correlation_id = writer.take_correlation_id();
         let frame = encode(correlation_id).map_err(PeerError::Encode)?;
@@ -420,14 +436,16 @@ async fn read_responses(
             return;
         }
         if is_long && !waiting.is_empty() {
-            // Yield, so that the caller can drop this response before the next one is read. The buffer's memory can then be reused.
+            // Yield, so that the caller can drop this response before the next one is read. The
+            // buffer's memory can then be reused.
             tokio::task::yield_now().await;
         }
     }
 }
 
-/// Waits for the next pending request. If the peer closes the connection or sends unrequested bytes in the meantime, sets `is_broken`.
-/// Without this check, the next caller would send on a dead connection, and could not know whether its request had arrived.
+/// Waits for the next pending request. If the peer closes the connection or sends unrequested bytes
+/// in the meantime, sets `is_broken`. Without this check, the next caller would send on a dead
+/// connection, and could not know whether its request had arrived.
 async fn wait_for_request_or_disconnect(
     reader: &mut BufReader<ReadHalf<Stream>>,
     waiting: &mut mpsc::Receiver<PendingRequest>,
@@ -438,8 +456,8 @@ async fn wait_for_request_or_disconnect(
         pending = waiting.recv() => return pending,
         bytes = reader.fill_buf() => bytes.is_ok_and(|bytes| !bytes.is_empty()),
     };
-    // Bytes have arrived, or the connection has ended. A request is queued before it is sent, so if the queue is empty, the bytes cannot
-    // be a response.
+    // Bytes have arrived, or the connection has ended. A request is queued before it is sent, so if
+    // the queue is empty, the bytes cannot be a response.
     let pending = waiting.try_recv().ok();
     if !is_answered || pending.is_none() {
         is_broken.store(true, Ordering::Release);
@@ -488,8 +506,8 @@ mod tests {
 
     use super::*;
 
-    /// After a peer restarts, the next request must not use the dead connection. Otherwise the request would fail, and the caller could not
-    /// tell whether the peer had received it.
+    /// After a peer restarts, the next request must not use the dead connection. Otherwise the
+    /// request would fail, and the caller could not tell whether the peer had received it.
     #[test]
     fn an_idle_connection_is_marked_broken_if_the_peer_closes_it_or_sends_unrequested_bytes() {
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -1,6 +1,8 @@
-//! The pool of this broker's connections to other brokers. It opens one connection for each address and API, on demand.
+//! The pool of this broker's connections to other brokers. It opens one connection for each address
+//! and API, on demand.
 //!
-//! Responses on a connection arrive in order. A request that may be slow therefore gets a connection to itself.
+//! Responses on a connection arrive in order. A request that may be slow therefore gets a
+//! connection to itself.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,21 +21,23 @@ use tokio::task::JoinHandle;
 
 use super::peer::{PeerConnection, PeerError, PeerLimits};
 
-/// The client id with which a broker calls other nodes. A node at its connection limit tells other nodes from ordinary clients by this
-/// id and the two below.
+/// The client id with which a broker calls other nodes. A node at its connection limit tells other
+/// nodes from ordinary clients by this id and the two below.
 pub const BROKER_CLIENT_ID: &str = "ottla-broker";
 pub const CONTROLLER_CLIENT_ID: &str = "ottla-controller";
 pub const FOLLOWER_CLIENT_ID: &str = "ottla-follower";
 
-/// The timeout of `Peers::call`. It is longer than the called broker's own timeout for committing a record or a transaction marker,
-/// so that the caller still gets a response if that commit times out.
+/// The timeout of `Peers::call`. It is longer than the called broker's own timeout for committing a
+/// record or a transaction marker, so that the caller still gets a response if that commit times
+/// out.
 const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 /// The timeout of [`Peers::call_alone`], which sends requests that may take long to answer.
 pub const SLOW_ANSWER_WITHIN: Duration = Duration::from_mins(1);
 /// The maximum number of concurrent [`Peers::call_alone`] calls for each address and API.
 pub const ALONE_MAX: usize = 16;
 const LIMITS: PeerLimits = PeerLimits {
-    // Stay below the number of requests that the called broker processes concurrently on one connection.
+    // Stay below the number of requests that the called broker processes concurrently on one
+    // connection.
     in_flight_count: 64,
     response_bytes: 64 << 20,
     connect: Duration::from_secs(1),
@@ -42,15 +46,18 @@ const LIMITS: PeerLimits = PeerLimits {
 
 /// Builds a request's frame for a given correlation id.
 pub type Encode = Box<dyn FnOnce(i32) -> Result<Segments, EncodeError> + Send>;
-/// A future for the response frame or an error message. After an error, the other broker may still have acted on the request.
+/// A future for the response frame or an error message. After an error, the other broker may still
+/// have acted on the request.
 pub type Called = Pin<Box<dyn Future<Output = Result<Bytes, String>> + Send>>;
 
 /// The connections to other brokers.
 pub trait Peers: fmt::Debug + Send + Sync {
-    /// Sends a request. Each API has its own connection, so that a slow API does not delay the others.
+    /// Sends a request. Each API has its own connection, so that a slow API does not delay the
+    /// others.
     fn call(&self, address: (String, u16), api: ApiKey, encode: Encode) -> Called;
 
-    /// Sends a request that may be slow. `PeerPool` uses a dedicated connection for it. The default implementation just uses `call`.
+    /// Sends a request that may be slow. `PeerPool` uses a dedicated connection for it. The default
+    /// implementation just uses `call`.
     fn call_alone(&self, address: (String, u16), api: ApiKey, encode: Encode) -> Called {
         self.call(address, api, encode)
     }
@@ -59,7 +66,8 @@ pub trait Peers: fmt::Debug + Send + Sync {
 type Address = (String, u16);
 type LazyConnection = tokio::sync::Mutex<Option<Arc<PeerConnection>>>;
 
-/// The connections for potentially slow requests (`call_alone`) of one API to one address. Each carries one request at a time.
+/// The connections for potentially slow requests (`call_alone`) of one API to one address. Each
+/// carries one request at a time.
 #[derive(Debug)]
 struct DedicatedConnectionPool {
     call_permits: Arc<Semaphore>,
@@ -75,7 +83,8 @@ impl Default for DedicatedConnectionPool {
     }
 }
 
-/// A pool of connections to other brokers. All connections run on one runtime, regardless of the calling thread.
+/// A pool of connections to other brokers. All connections run on one runtime, regardless of the
+/// calling thread.
 #[derive(Debug)]
 pub struct PeerPool {
     runtime: Handle,
@@ -104,7 +113,8 @@ impl Peers for PeerPool {
             .or_default()
             .clone();
         let security = self.security.clone();
-        // The call runs in its own task, so that a cancelled caller cannot leave half a frame on a shared connection.
+        // The call runs in its own task, so that a cancelled caller cannot leave half a frame on a
+        // shared connection.
         let calling = call_peer(slot, address, api, security, encode, CALL_TIMEOUT);
         Box::pin(await_response_from_task(self.runtime.spawn(calling)))
     }
@@ -128,7 +138,8 @@ impl Peers for PeerPool {
                 encode,
                 SLOW_ANSWER_WITHIN,
             );
-            // The connection stays in use until the call completes or times out, even if the caller gives up.
+            // The connection stays in use until the call completes or times out, even if the caller
+            // gives up.
             let task = runtime.spawn(async move {
                 let answer = calling.await;
                 dedicated.idle.lock().push(slot);
@@ -149,7 +160,8 @@ async fn await_response_from_task(
 
 fn limits_for_api(api: ApiKey) -> PeerLimits {
     match api {
-        // Do not limit the response's size: it contains at least one whole batch, and a topic may allow batches of any size.
+        // Do not limit the response's size: it contains at least one whole batch, and a topic may
+        // allow batches of any size.
         ApiKey::ReadLogRange => PeerLimits {
             response_bytes: i32::MAX as usize,
             ..LIMITS
@@ -158,7 +170,8 @@ fn limits_for_api(api: ApiKey) -> PeerLimits {
     }
 }
 
-/// Sends a request over the connection in `slot`. Connects first if that connection is missing or broken.
+/// Sends a request over the connection in `slot`. Connects first if that connection is missing or
+/// broken.
 async fn call_peer(
     slot: Arc<LazyConnection>,
     address: Address,
@@ -169,8 +182,8 @@ async fn call_peer(
 ) -> Result<Bytes, PeerError> {
     let (host, port) = address;
     let limits = limits_for_api(api);
-    // Another caller may hold the lock during a slow connection attempt. Limit the wait, so that the queued callers fail together instead
-    // of making one slow attempt each.
+    // Another caller may hold the lock during a slow connection attempt. Limit the wait, so that
+    // the queued callers fail together instead of making one slow attempt each.
     let after = limits.connect;
     let locked = tokio::time::timeout(after, slot.lock()).await;
     let mut slot = locked.map_err(|_| PeerError::Timeout { after })?;
@@ -204,7 +217,8 @@ mod tests {
         stream.write_all(&frame).await.unwrap();
     }
 
-    /// Regression: a broker forwarded all schema registry calls over one connection, so one slow call delayed all other calls.
+    /// Regression: a broker forwarded all schema registry calls over one connection, so one slow
+    /// call delayed all other calls.
     #[tokio::test]
     async fn dedicated_connections_do_not_block_each_other_and_are_reused_when_idle() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,12 +1,13 @@
 //! The interface between a connection and the `Service` that handles its requests.
 //!
-//! The service returns a `Reply` for each request. The reply tells the connection to send a response, to send nothing, to wait, or to
-//! close.
+//! The service returns a `Reply` for each request. The reply tells the connection to send a
+//! response, to send nothing, to wait, or to close.
 //!
-//! - Invariant W2: unless the connection closes, each request gets exactly one response, or none with `acks=0`. The responses are sent in
-//!   the order of the requests, even if they complete in another order.
-//! - A response can refer to file ranges instead of containing a copy of the records. The bytes of a range never change while it is
-//!   referenced.
+//! - Invariant W2: unless the connection closes, each request gets exactly one response, or none
+//!   with `acks=0`. The responses are sent in the order of the requests, even if they complete in
+//!   another order.
+//! - A response can refer to file ranges instead of containing a copy of the records. The bytes of
+//!   a range never change while it is referenced.
 
 use std::fmt;
 use std::future::Future;
@@ -24,10 +25,12 @@ use ottla_wire::header::HeaderError;
 use ottla_wire::reader::DecodeError;
 use ottla_wire::writer::{EncodeError, Segments};
 
-/// A guard for the memory that a request has reserved in the listener's budget. The memory is released when the last clone is dropped.
+/// A guard for the memory that a request has reserved in the listener's budget. The memory is
+/// released when the last clone is dropped.
 pub type Holding = Arc<dyn fmt::Debug + Send + Sync>;
 
-/// A guard that prevents a file range from being truncated or overwritten while a response refers to it.
+/// A guard that prevents a file range from being truncated or overwritten while a response refers
+/// to it.
 pub trait HeldFile: fmt::Debug + Send + Sync {
     /// Returns the file, or `None` if the range is empty.
     fn file(&self) -> Option<&dyn File>;
@@ -62,7 +65,8 @@ pub struct FileSlice {
 /// An encoded response, including its size prefix.
 #[derive(Clone, Debug, Default)]
 pub struct Response {
-    /// The pieces of the frame, in order. A `Piece::External` stands for a file range, and its `token` is an index into `files`.
+    /// The pieces of the frame, in order. A `Piece::External` stands for a file range, and its
+    /// `token` is an index into `files`.
     pub segments: Segments,
     /// The file ranges to which the `Piece::External` entries of `segments` refer.
     pub files: Vec<FileSlice>,
@@ -76,7 +80,8 @@ impl From<Segments> for Response {
     }
 }
 
-/// The future of an unfinished request. It runs on its connection's thread, so it need not be `Send`.
+/// The future of an unfinished request. It runs on its connection's thread, so it need not be
+/// `Send`.
 pub type Pending = Pin<Box<dyn Future<Output = Reply>>>;
 
 /// The result of a request, or a future for that result.
@@ -87,14 +92,16 @@ pub enum Reply {
     Silent,
     /// The connection must be closed, after the earlier requests have been answered.
     Close(CloseReason),
-    /// The request has started and is waiting for an event. Later requests may start in the meantime.
+    /// The request has started and is waiting for an event. Later requests may start in the
+    /// meantime.
     Waiting(Pending),
     /// The request is waiting, and the connection's later requests must not start in the meantime.
     Held(Pending),
 }
 
 impl Reply {
-    /// Creates a reply that keeps the connection's later requests from starting until `future` completes.
+    /// Creates a reply that keeps the connection's later requests from starting until `future`
+    /// completes.
     pub fn held(future: impl Future<Output = Self> + 'static) -> Self {
         Self::Held(Box::pin(future))
     }
@@ -145,7 +152,8 @@ pub enum CloseReason {
         /// The decoding error.
         source: DecodeError,
     },
-    /// A produce request with `acks=0` has failed. Closing the connection is the only way to tell the client.
+    /// A produce request with `acks=0` has failed. Closing the connection is the only way to tell
+    /// the client.
     #[error("produce with acks=0 failed for a partition")]
     UnacknowledgedProduceFailed,
     /// The node cannot encode its own response.
@@ -156,11 +164,12 @@ pub enum CloseReason {
         /// The encoding error.
         source: EncodeError,
     },
-    /// The node failed to encode a response. The response was meant either for another node, or for a client whose request this node had
-    /// forwarded to the controller.
+    /// The node failed to encode a response. The response was meant either for another node, or for
+    /// a client whose request this node had forwarded to the controller.
     #[error("cannot encode the response to another node: {0}")]
     Answer(EncodeError),
-    /// The client is not let in, for example because its credentials are wrong or its user has been deleted.
+    /// The client is not let in, for example because its credentials are wrong or its user has been
+    /// deleted.
     #[error("authentication failed: {0}")]
     Refused(Refusal),
     /// The SASL session expired before the client re-authenticated.
@@ -172,7 +181,8 @@ pub enum CloseReason {
     /// A client has reached the quorum's listener of a node that is still starting.
     #[error("this node cannot answer clients before it has loaded the cluster's metadata")]
     Starting,
-    /// An anonymous client has sent an admin request to the quorum's listener, although the cluster requires clients to authenticate.
+    /// An anonymous client has sent an admin request to the quorum's listener, although the cluster
+    /// requires clients to authenticate.
     #[error(
         "{0} is not served anonymously on the quorum's port, because the brokers require authentication: connect the client to a broker"
     )]
@@ -201,9 +211,11 @@ pub struct Served {
     pub queue: Duration,
     /// The time for which the handler ran on the connection's thread.
     pub local: Duration,
-    /// The time for which the handler waited, for example for followers, new records, the disk or the controller.
+    /// The time for which the handler waited, for example for followers, new records, the disk or
+    /// the controller.
     pub remote: Duration,
-    /// The time from the handler's end until the last byte was written to the socket, including the wait behind earlier responses.
+    /// The time from the handler's end until the last byte was written to the socket, including the
+    /// wait behind earlier responses.
     pub send: Duration,
 }
 
@@ -212,19 +224,22 @@ pub trait Service: 'static {
     /// Starts handling the request in `frame`, which excludes the size prefix.
     fn start(&self, frame: BytesMut) -> Reply;
 
-    /// Like `start`, but the frame counts against the memory budget until `holding` is dropped. If a handler keeps bytes of the frame after
-    /// the response is sent or the connection is closed, it must keep `holding` just as long.
+    /// Like `start`, but the frame counts against the memory budget until `holding` is dropped. If
+    /// a handler keeps bytes of the frame after the response is sent or the connection is closed,
+    /// it must keep `holding` just as long.
     fn start_holding(&self, frame: BytesMut, _holding: Holding) -> Reply {
         self.start(frame)
     }
 
-    /// Called when a request's response has been sent, or when a request without a response has completed.
+    /// Called when a request's response has been sent, or when a request without a response has
+    /// completed.
     fn finished(&self, _served: &Served) {}
 
     /// Sets the principal of all further requests. Until this call, the connection is anonymous.
     fn authenticated(&mut self, _principal: Arc<str>) {}
 
-    /// Returns how long the connection must wait before its next request, if the client has exceeded a quota.
+    /// Returns how long the connection must wait before its next request, if the client has
+    /// exceeded a quota.
     fn throttle(&self) -> Option<Duration> {
         None
     }

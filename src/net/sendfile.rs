@@ -1,7 +1,8 @@
 //! Sends file ranges to a socket, with `sendfile` where that is faster than copying.
 //!
-//! Below 64 KiB, it is cheaper to read the range and send it in one `writev` with the response's header. Above that size, `sendfile` takes
-//! half the time. An in-memory file has no descriptor, so it is always read.
+//! Below 64 KiB, it is cheaper to read the range and send it in one `writev` with the response's
+//! header. Above that size, `sendfile` takes half the time. An in-memory file has no descriptor, so
+//! it is always read.
 
 use std::io;
 use std::os::fd::AsFd as _;
@@ -16,7 +17,8 @@ use crate::reply::FileSlice;
 
 /// The smallest range for which `sendfile` is cheaper than a read and a write.
 const SENDFILE_BYTES_MIN: u32 = 64 << 10;
-/// The maximum number of bytes per `sendfile`, so that a consumer with a large backlog does not monopolize the thread.
+/// The maximum number of bytes per `sendfile`, so that a consumer with a large backlog does not
+/// monopolize the thread.
 const CHUNK_BYTES_MAX: u32 = 1 << 20;
 
 /// Whether `slice` qualifies for `sendfile`: it is long enough, and its file has a descriptor.
@@ -25,7 +27,8 @@ pub(crate) fn is_zero_copy_eligible(slice: &FileSlice) -> bool {
     slice.len >= SENDFILE_BYTES_MIN && fd.is_some()
 }
 
-/// Sends bytes from the front of the slice, and returns their number. Fails with `WouldBlock` if the socket is full.
+/// Sends bytes from the front of the slice, and returns their number. Fails with `WouldBlock` if
+/// the socket is full.
 pub(crate) fn try_send_slice(socket: &TcpStream, slice: &FileSlice) -> io::Result<usize> {
     let file = slice.file.file().ok_or(io::ErrorKind::Unsupported)?;
     let fd = file.fd().ok_or(io::ErrorKind::Unsupported)?;
@@ -34,8 +37,8 @@ pub(crate) fn try_send_slice(socket: &TcpStream, slice: &FileSlice) -> io::Resul
         send_file(socket.as_fd(), fd, slice.position, count)
     });
     let sent = sent.inspect_err(|error| {
-        // The storage layer tracks disk errors, but does not see an EIO from `sendfile`. Read one byte through `file`, so that the storage
-        // layer runs into the error too.
+        // The storage layer tracks disk errors, but does not see an EIO from `sendfile`. Read one
+        // byte through `file`, so that the storage layer runs into the error too.
         if error.raw_os_error() == Some(Errno::IO.raw_os_error()) {
             let _ = file.read_at(&mut [0], slice.position);
         }
@@ -47,8 +50,8 @@ pub(crate) fn try_send_slice(socket: &TcpStream, slice: &FileSlice) -> io::Resul
     Ok(sent)
 }
 
-/// Writes `buffers` to the socket. Set `more` if a file range follows: the kernel can then send the buffers and the start of the range in
-/// one TCP segment.
+/// Writes `buffers` to the socket. Set `more` if a file range follows: the kernel can then send the
+/// buffers and the start of the range in one TCP segment.
 pub(crate) fn try_write_buffers(
     socket: &TcpStream,
     buffers: &[io::IoSlice<'_>],

@@ -1,13 +1,15 @@
-//! The SASL session of one connection, which handles the login and re-authentication (KIP-152, KIP-368).
+//! The SASL session of one connection, which handles the login and re-authentication (KIP-152,
+//! KIP-368).
 //!
 //! The session sees each frame before the service does, and answers the SASL requests itself.
 //!
-//! - Invariant A2: while a login is required, the only non-SASL request that is served is `ApiVersions`. Any other request closes the
-//!   connection. Between the SASL handshake and the end of the login, `ApiVersions` and a second handshake get `ILLEGAL_SASL_STATE`, and
-//!   also close the connection.
-//! - A failed login closes the connection. Refused credentials are reported only after a delay.
-//! - As in Kafka, re-authentication can change neither the mechanism nor the principal, and a request after the session has expired closes
+//! - Invariant A2: while a login is required, the only non-SASL request that is served is
+//!   `ApiVersions`. Any other request closes the connection. Between the SASL handshake and the end
+//!   of the login, `ApiVersions` and a second handshake get `ILLEGAL_SASL_STATE`, and also close
 //!   the connection.
+//! - A failed login closes the connection. Refused credentials are reported only after a delay.
+//! - As in Kafka, re-authentication can change neither the mechanism nor the principal, and a
+//!   request after the session has expired closes the connection.
 //! - Unlike in Kafka, a request of a deleted user closes the connection too.
 
 use std::cell::{Cell, RefCell};
@@ -36,7 +38,8 @@ use crate::reply::{CloseReason, Reply, Response};
 
 /// The minimum time between two re-authentications, because each one costs a password hash.
 const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Session lifetimes are capped at this value, so that adding a lifetime to an `Instant` cannot overflow.
+/// Session lifetimes are capped at this value, so that adding a lifetime to an `Instant` cannot
+/// overflow.
 const LIFETIME_MAX: Duration = Duration::from_hours(365 * 24);
 
 #[derive(Debug)]
@@ -48,7 +51,8 @@ pub(super) struct Session {
     established: RefCell<Option<EstablishedSession>>,
     /// Whether a login must succeed before other requests are served.
     is_pending: Cell<bool>,
-    /// The principal of a successful first login, or the reason for a failed login. The connection collects it with `take_login_result`.
+    /// The principal of a successful first login, or the reason for a failed login. The connection
+    /// collects it with `take_login_result`.
     login_result: RefCell<Option<Result<Arc<str>, Refusal>>>,
 }
 
@@ -63,9 +67,11 @@ enum LoginState {
 #[derive(Clone, Copy, Debug)]
 struct LoginParameters {
     mechanism: Mechanism,
-    /// How long the session lasts before the client must re-authenticate (`connections.max.reauth.ms`). `None` means no limit.
+    /// How long the session lasts before the client must re-authenticate
+    /// (`connections.max.reauth.ms`). `None` means no limit.
     lifetime: Option<Duration>,
-    /// Whether SASL messages arrive as bare frames without a request header, as they do after a handshake of version 0.
+    /// Whether SASL messages arrive as bare frames without a request header, as they do after a
+    /// handshake of version 0.
     uses_headerless_frames: bool,
 }
 
@@ -76,8 +82,8 @@ struct EstablishedSession {
     expires_at: Option<Instant>,
     /// When the client last began to log in again.
     reauth_started_at: Option<Instant>,
-    /// The version of the user list against which this session was last checked. When the version changes, the session checks again
-    /// that its user has not been deleted.
+    /// The version of the user list against which this session was last checked. When the version
+    /// changes, the session checks again that its user has not been deleted.
     users_version: Option<u64>,
 }
 
@@ -105,7 +111,8 @@ impl ResponseEncoder {
 }
 
 impl Session {
-    /// Creates the session for a connection from the address `client`. Returns `None` if the listener accepts no SASL logins.
+    /// Creates the session for a connection from the address `client`. Returns `None` if the
+    /// listener accepts no SASL logins.
     pub(super) fn new(policy: &Arc<Policy>, client: IpAddr) -> Option<Rc<Self>> {
         policy.has_logins().then(|| {
             Rc::new(Self {
@@ -124,14 +131,15 @@ impl Session {
         self.is_pending.get()
     }
 
-    /// Takes the pending result of a login: the principal if the connection's first login has just succeeded, or the reason if any login
-    /// has failed. After a failure, the connection must send its queued responses and close.
+    /// Takes the pending result of a login: the principal if the connection's first login has just
+    /// succeeded, or the reason if any login has failed. After a failure, the connection must send
+    /// its queued responses and close.
     pub(super) fn take_login_result(&self) -> Option<Result<Arc<str>, Refusal>> {
         self.login_result.take()
     }
 
-    /// If the login in progress is already certain to fail, returns the reason. The caller can then log the reason even if the client
-    /// disconnects before the last step of the login.
+    /// If the login in progress is already certain to fail, returns the reason. The caller can then
+    /// log the reason even if the client disconnects before the last step of the login.
     pub(super) fn reason_login_will_fail(&self) -> Option<Refusal> {
         match &*self.state.borrow() {
             LoginState::Exchanging(login, exchange) => exchange
@@ -141,10 +149,12 @@ impl Session {
         }
     }
 
-    /// Answers a request frame that belongs to a SASL login, and refuses a frame that the client may not send in the session's current
-    /// state. Returns `None` for any other frame, which the caller then passes to the service.
+    /// Answers a request frame that belongs to a SASL login, and refuses a frame that the client
+    /// may not send in the session's current state. Returns `None` for any other frame, which the
+    /// caller then passes to the service.
     ///
-    /// After getting a reply, the caller must wait for it and call [`Session::take_login_result`] before it starts another frame.
+    /// After getting a reply, the caller must wait for it and call [`Session::take_login_result`]
+    /// before it starts another frame.
     pub(super) fn intercept_request(self: &Rc<Self>, frame: &BytesMut) -> Option<Reply> {
         let key = frame.first_chunk().copied().map_or(-1, i16::from_be_bytes);
         let reply = match self.state.take() {
@@ -162,7 +172,8 @@ impl Session {
         Some(reply)
     }
 
-    /// Returns a reason to close the connection if the logged-in user has been deleted or the SASL session has expired.
+    /// Returns a reason to close the connection if the logged-in user has been deleted or the SASL
+    /// session has expired.
     fn reason_to_close_connection(&self) -> Option<CloseReason> {
         let mut established = self.established.borrow_mut();
         let session = established.as_mut()?;
@@ -179,8 +190,9 @@ impl Session {
         (Instant::now() >= expires_at).then_some(CloseReason::SessionEnded)
     }
 
-    /// Whether a SASL handshake may start a login now. The first login is always allowed. Re-authentication is allowed only if the session
-    /// has an expiry time, and at most once per `REAUTH_INTERVAL_MIN`.
+    /// Whether a SASL handshake may start a login now. The first login is always allowed.
+    /// Re-authentication is allowed only if the session has an expiry time, and at most once per
+    /// `REAUTH_INTERVAL_MIN`.
     fn may_begin_login(&self) -> bool {
         self.established.borrow().as_ref().is_none_or(|session| {
             session.expires_at.is_some()
@@ -220,8 +232,8 @@ impl Session {
                     ));
                     ErrorCode::None
                 }
-                // This listener offers no SASL mechanisms to clients and requires no login from them, so the handshake is out of place.
-                // Only other nodes log in here.
+                // This listener offers no SASL mechanisms to clients and requires no login from
+                // them, so the handshake is out of place. Only other nodes log in here.
                 Err(_) if mechanisms.is_empty() && !self.needs_login() => {
                     ErrorCode::IllegalSaslState
                 }
@@ -313,7 +325,8 @@ impl Session {
         })
     }
 
-    /// Refuses a request other than `SaslAuthenticate` that arrives between the SASL handshake and the end of the login.
+    /// Refuses a request other than `SaslAuthenticate` that arrives between the SASL handshake and
+    /// the end of the login.
     async fn refuse_during_login(&self, encoder: ResponseEncoder) -> Reply {
         let error_code = ErrorCode::IllegalSaslState;
         let served = encoder.api.served();
@@ -345,8 +358,8 @@ impl Session {
         reply
     }
 
-    /// Processes one SASL message, and returns the server's reply, or `None` if the login has failed. The final reply comes with the
-    /// session's lifetime, if that is limited.
+    /// Processes one SASL message, and returns the server's reply, or `None` if the login has
+    /// failed. The final reply comes with the session's lifetime, if that is limited.
     async fn process_sasl_message(
         &self,
         login: LoginParameters,
@@ -379,7 +392,8 @@ impl Session {
         }
     }
 
-    /// Starts or renews the session after a successful login. Returns the session's lifetime, if it is limited.
+    /// Starts or renews the session after a successful login. Returns the session's lifetime, if it
+    /// is limited.
     fn start_or_renew_session(
         &self,
         login: LoginParameters,

@@ -21,7 +21,8 @@ pub(super) struct HandlerCallTiming {
 }
 
 impl Stopwatch {
-    /// Starts timing a request whose handler starts now, and whose last byte was read at `received`.
+    /// Starts timing a request whose handler starts now, and whose last byte was read at
+    /// `received`.
     pub(super) fn start(frame: &[u8], received: Instant) -> Self {
         let measured_until = Instant::now();
         let served = Served {

@@ -1,8 +1,10 @@
-//! Limits the number of *strangers* per thread. A stranger is a connection that has not finished its TLS handshake and SASL login.
+//! Limits the number of *strangers* per thread. A stranger is a connection that has not finished
+//! its TLS handshake and SASL login.
 //!
-//! At the limit, each new connection causes one stranger to be closed (*displaced*). The victim is taken from the IP address with the most
-//! strangers, so a connection flood mainly hurts its sender. Within that address, the victim is the connection that has gone longest
-//! without progress.
+//! At the limit, each new connection causes one stranger to be closed (*displaced*). The victim is
+//! taken from the IP address with the most strangers, so a connection flood mainly hurts its
+//! sender. Within that address, the victim is the connection that has gone longest without
+//! progress.
 
 use std::cell::RefCell;
 use std::cmp::Reverse;
@@ -19,14 +21,16 @@ pub struct Strangers {
 
 #[derive(Debug, Default)]
 pub(crate) struct EvictableConnections {
-    /// The connections by IP address and ticket. Tickets increase, so the lowest belongs to the connection that has waited longest.
-    /// Dropping a sender tells its connection to close. The inner maps are never empty.
+    /// The connections by IP address and ticket. Tickets increase, so the lowest belongs to the
+    /// connection that has waited longest. Dropping a sender tells its connection to close. The
+    /// inner maps are never empty.
     waiting: HashMap<IpAddr, BTreeMap<u64, oneshot::Sender<()>>>,
     count: usize,
     last_ticket: u64,
 }
 
-/// A guard that counts one connection against the limit on unauthenticated connections, until the guard is dropped.
+/// A guard that counts one connection against the limit on unauthenticated connections, until the
+/// guard is dropped.
 #[derive(Debug)]
 pub struct Place<'a> {
     table: &'a RefCell<EvictableConnections>,
@@ -40,8 +44,8 @@ impl Strangers {
         Self { count_max, table }
     }
 
-    /// Registers an unauthenticated connection. Returns its guard, and a receiver that resolves when the connection must close to make room
-    /// for a newer connection.
+    /// Registers an unauthenticated connection. Returns its guard, and a receiver that resolves
+    /// when the connection must close to make room for a newer connection.
     pub fn enter(&self, address: IpAddr) -> (Place<'_>, oneshot::Receiver<()>) {
         let mut table = self.table.borrow_mut();
         table.evict_if_full(self.count_max);
@@ -59,8 +63,8 @@ impl Strangers {
 }
 
 impl EvictableConnections {
-    /// If the table holds at least `count_max` connections, evicts the longest-waiting connection of the address with the most connections.
-    /// Returns whether a connection was evicted.
+    /// If the table holds at least `count_max` connections, evicts the longest-waiting connection
+    /// of the address with the most connections. Returns whether a connection was evicted.
     pub(crate) fn evict_if_full(&mut self, count_max: usize) -> bool {
         if self.count < count_max {
             return false;
@@ -100,7 +104,8 @@ impl EvictableConnections {
 }
 
 impl Place<'_> {
-    /// Records that the connection has made progress. Of all connections from its address, this connection is now the last to be evicted.
+    /// Records that the connection has made progress. Of all connections from its address, this
+    /// connection is now the last to be evicted.
     pub fn advance(&mut self) {
         let mut table = self.table.borrow_mut();
         if let Some(sender) = table.remove(self.address, self.ticket) {
@@ -119,8 +124,8 @@ impl Drop for Place<'_> {
 mod tests {
     use super::*;
 
-    /// Regression: a connection flood from one address evicted another client in the middle of its login, because the oldest connection was
-    /// evicted regardless of its address.
+    /// Regression: a connection flood from one address evicted another client in the middle of its
+    /// login, because the oldest connection was evicted regardless of its address.
     #[test]
     fn eviction_picks_the_longest_waiting_connection_of_the_address_with_most_connections() {
         let strangers = Strangers::new(3);

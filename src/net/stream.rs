@@ -1,4 +1,5 @@
-//! A connection's byte stream, either plaintext or TLS. A plaintext stream uses its socket directly, with no overhead.
+//! A connection's byte stream, either plaintext or TLS. A plaintext stream uses its socket
+//! directly, with no overhead.
 
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
@@ -26,7 +27,8 @@ impl Stream {
         }
     }
 
-    /// Returns `Ready` if the stream may be readable. This lets the caller wait for data without holding a read buffer.
+    /// Returns `Ready` if the stream may be readable. This lets the caller wait for data without
+    /// holding a read buffer.
     pub(super) fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Plain(socket) => socket.poll_read_ready(cx),
@@ -34,22 +36,24 @@ impl Stream {
         }
     }
 
-    /// Reads into the free part of `buffer`. Returns the number of bytes read, which is 0 at the end of the stream.
+    /// Reads into the free part of `buffer`. Returns the number of bytes read, which is 0 at the
+    /// end of the stream.
     pub(super) fn poll_read_buf(
         &mut self,
         cx: &mut Context<'_>,
         buffer: &mut impl BufMut,
     ) -> Poll<io::Result<usize>> {
         match self {
-            // Use `read_buf`, which takes a short read to mean that the socket is now empty. `try_read_buf` would need a second system
-            // call to find that out.
+            // Use `read_buf`, which takes a short read to mean that the socket is now empty.
+            // `try_read_buf` would need a second system call to find that out.
             Self::Plain(socket) => pin!(socket.read_buf(buffer)).poll(cx),
             Self::Tls(tls) => tls.poll_read_buf(cx, buffer),
         }
     }
 
-    /// Call this when nothing could be read and the current frame still lacks `missing` bytes. A TLS stream then adjusts `SO_RCVLOWAT` to
-    /// avoid a wake-up for each packet. A plaintext stream does nothing.
+    /// Call this when nothing could be read and the current frame still lacks `missing` bytes. A
+    /// TLS stream then adjusts `SO_RCVLOWAT` to avoid a wake-up for each packet. A plaintext stream
+    /// does nothing.
     pub(super) fn update_low_water_mark(
         &mut self,
         missing: usize,
@@ -61,7 +65,8 @@ impl Stream {
         }
     }
 
-    /// Whether TLS has buffered bytes that have not reached the socket yet. [`Stream::poll_write_ready`] sends them.
+    /// Whether TLS has buffered bytes that have not reached the socket yet.
+    /// [`Stream::poll_write_ready`] sends them.
     pub(super) fn has_unsent_tls_bytes(&self) -> bool {
         matches!(self, Self::Tls(tls) if tls.has_unsent_tls_bytes())
     }
@@ -73,8 +78,8 @@ impl Stream {
         }
     }
 
-    /// Writes as many bytes as fit, or fails with `WouldBlock` if no byte fits. Set `more` if a file range follows at once, so that the
-    /// kernel can combine both writes in one TCP segment.
+    /// Writes as many bytes as fit, or fails with `WouldBlock` if no byte fits. Set `more` if a
+    /// file range follows at once, so that the kernel can combine both writes in one TCP segment.
     pub(super) fn try_write(&mut self, buffers: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
         match self {
             Self::Plain(socket) => sendfile::try_write_buffers(socket, buffers, more),
@@ -136,8 +141,9 @@ mod tests {
 
     use super::*;
 
-    /// Regression: after each request, the stream read the socket a second time and found nothing. The test also checks that the stream
-    /// still detects a close that arrives together with the last bytes.
+    /// Regression: after each request, the stream read the socket a second time and found nothing.
+    /// The test also checks that the stream still detects a close that arrives together with the
+    /// last bytes.
     #[tokio::test]
     async fn a_short_read_clears_readiness_but_does_not_hide_a_close() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -1,12 +1,15 @@
-//! A TLS stream. rustls implements the protocol, and this module moves bytes between rustls and the socket.
+//! A TLS stream. rustls implements the protocol, and this module moves bytes between rustls and the
+//! socket.
 //!
-//! - The socket is read in large pieces, because rustls by itself would read 4 KiB at a time. A stream borrows its thread's buffer for
-//!   that, and returns it as soon as rustls has consumed the bytes.
+//! - The socket is read in large pieces, because rustls by itself would read 4 KiB at a time. A
+//!   stream borrows its thread's buffer for that, and returns it as soon as rustls has consumed the
+//!   bytes.
 //! - No more data is encrypted until all previously encrypted data has been sent.
 //! - TLS errors have the kind `InvalidData`.
-//! - Once the handshake is complete, dropping the stream sends `close_notify`, if the socket accepts it without blocking.
-//! - Many clients close without `close_notify`, so a closed socket counts as a normal end of the stream. A truncated frame is still
-//!   detected, because frames carry their size.
+//! - Once the handshake is complete, dropping the stream sends `close_notify`, if the socket
+//!   accepts it without blocking.
+//! - Many clients close without `close_notify`, so a closed socket counts as a normal end of the
+//!   stream. A truncated frame is still detected, because frames carry their size.
 
 use std::cell::Cell;
 use std::io::{self, BufRead as _, IoSlice, Write};
@@ -47,7 +50,8 @@ pub(super) struct TlsStream {
 }
 
 impl TlsStream {
-    /// Runs the handshake of the rustls connection that `begin` creates. Returns the stream, and the peer's certificate if it sent one.
+    /// Runs the handshake of the rustls connection that `begin` creates. Returns the stream, and
+    /// the peer's certificate if it sent one.
     pub(super) async fn establish<C: Into<Connection>>(
         socket: TcpStream,
         begin: impl FnOnce() -> Result<C, rustls::Error>,
@@ -73,8 +77,8 @@ impl TlsStream {
                 }
             }
             let fed = stream.pass_received_bytes_to_rustls().inspect_err(|_| {
-                // The handshake failed. Discard unread bytes, because closing a socket with unread bytes resets the connection. The peer
-                // might then never receive the TLS alert.
+                // The handshake failed. Discard unread bytes, because closing a socket with unread
+                // bytes resets the connection. The peer might then never receive the TLS alert.
                 let _ = stream
                     .socket
                     .try_read_buf(&mut Vec::with_capacity(SMALL_BUFFER_BYTES));
@@ -93,14 +97,16 @@ impl TlsStream {
         Ok((stream, certificate))
     }
 
-    /// Passes some received bytes to rustls and returns their number, which is 0 once the peer has sent `close_notify`.
+    /// Passes some received bytes to rustls and returns their number, which is 0 once the peer has
+    /// sent `close_notify`.
     fn pass_received_bytes_to_rustls(&mut self) -> io::Result<usize> {
         let count = self.tls.read_tls(&mut (&mut self.received).reader())?;
         self.process_tls_records()?;
         Ok(count)
     }
 
-    /// Processes the complete TLS records that rustls has taken. After a failure, rustls keeps returning the same error.
+    /// Processes the complete TLS records that rustls has taken. After a failure, rustls keeps
+    /// returning the same error.
     fn process_tls_records(&mut self) -> io::Result<()> {
         match self.tls.process_new_packets() {
             Ok(state) => {
@@ -117,7 +123,8 @@ impl TlsStream {
         }
     }
 
-    /// Decrypts received bytes until it finds plaintext or the peer's `close_notify`. Returns `false` if the received bytes run out first.
+    /// Decrypts received bytes until it finds plaintext or the peer's `close_notify`. Returns
+    /// `false` if the received bytes run out first.
     fn decrypt_until_readable(&mut self) -> io::Result<bool> {
         while self.plaintext_len == 0 {
             if self.has_ended {
@@ -156,13 +163,15 @@ impl TlsStream {
         ready!(self.socket.poll_read_ready(cx))?;
         let spare = SPARE_BUFFER.take();
         self.received = spare.unwrap_or_else(|| BytesMut::with_capacity(SMALL_BUFFER_BYTES));
-        // After a short read, `read_buf` waits for a new readiness event instead of reading again at once. This makes for fewer reads.
+        // After a short read, `read_buf` waits for a new readiness event instead of reading again
+        // at once. This makes for fewer reads.
         let read = pin!(self.socket.read_buf(&mut self.received)).poll(cx);
         self.return_buffer_if_empty();
         read
     }
 
-    /// Reads decrypted data into the free part of `buffer`. Returns the number of bytes read, which is 0 at the end of the stream.
+    /// Reads decrypted data into the free part of `buffer`. Returns the number of bytes read, which
+    /// is 0 at the end of the stream.
     pub(super) fn poll_read_buf(
         &mut self,
         cx: &mut Context<'_>,
@@ -189,7 +198,8 @@ impl TlsStream {
         Poll::Ready(Ok(total))
     }
 
-    /// Adjusts the socket's `SO_RCVLOWAT` for a frame that still lacks `missing` bytes. See [`SocketLowWaterMark`].
+    /// Adjusts the socket's `SO_RCVLOWAT` for a frame that still lacks `missing` bytes. See
+    /// [`SocketLowWaterMark`].
     pub(super) fn update_low_water_mark(
         &mut self,
         missing: usize,
@@ -203,8 +213,9 @@ impl TlsStream {
         self.tls.wants_write()
     }
 
-    /// Encrypts a prefix of `buffers`, returns its length, and sends as much as the socket accepts. Fails with `WouldBlock` while earlier
-    /// bytes are unsent. If `more` is set, the kernel holds back a final short packet until the next write.
+    /// Encrypts a prefix of `buffers`, returns its length, and sends as much as the socket accepts.
+    /// Fails with `WouldBlock` while earlier bytes are unsent. If `more` is set, the kernel holds
+    /// back a final short packet until the next write.
     pub(super) fn try_write(&mut self, buffers: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
         self.try_flush(false)?;
         let count = self.tls.writer().write_vectored(buffers)?;
@@ -287,12 +298,13 @@ fn closed_during_handshake_error() -> io::Error {
 
 /// Stops glibc from returning the memory of TLS records to the kernel after each write.
 ///
-/// rustls allocates memory for each record that it encrypts. The records of one write take just over 128 KiB, which is glibc's default
-/// threshold for releasing freed memory. Each write would therefore fault its pages in again, which costs a third of the CPU time of a
-/// fetch.
+/// rustls allocates memory for each record that it encrypts. The records of one write take just
+/// over 128 KiB, which is glibc's default threshold for releasing freed memory. Each write would
+/// therefore fault its pages in again, which costs a third of the CPU time of a fetch.
 ///
-/// This function allocates and frees one large block, which makes glibc raise the threshold to twice the block's size (see
-/// `M_MMAP_THRESHOLD` in mallopt(3)). Calling `mallopt` instead would disable glibc's automatic adjustment.
+/// This function allocates and frees one large block, which makes glibc raise the threshold to
+/// twice the block's size (see `M_MMAP_THRESHOLD` in mallopt(3)). Calling `mallopt` instead would
+/// disable glibc's automatic adjustment.
 fn raise_glibc_trim_threshold() {
     drop(std::hint::black_box(Vec::<u8>::with_capacity(1 << 20)));
 }

@@ -1,8 +1,12 @@
-//! The nodes check each other, so that one node that runs but is wrong does no harm (decisions 0044 and 0045).
+//! The nodes check each other, so that one node that runs but is wrong does no harm (decisions 0044
+//! and 0045).
 //!
-//! - Every node calls every other one, and keeps in `links` who answers, how fast, and with what time.
-//! - Each node judges its own clock (`calendar`), because it must not delete by a wrong one even without a controller.
-//! - The quorum's leader also gets the observations of all nodes. `diagnosis` draws the conclusions, and the controller acts on them.
+//! - Every node calls every other one, and keeps in `links` who answers, how fast, and with what
+//!   time.
+//! - Each node judges its own clock (`calendar`), because it must not delete by a wrong one even
+//!   without a controller.
+//! - The quorum's leader also gets the observations of all nodes. `diagnosis` draws the
+//!   conclusions, and the controller acts on them.
 
 mod calendar;
 mod diagnosis;
@@ -228,7 +232,8 @@ impl Checkups {
         .await
     }
 
-    /// Answers another node, if `body` is a checkup from this cluster. `source` is the caller's address, if it has authenticated.
+    /// Answers another node, if `body` is a checkup from this cluster. `source` is the caller's
+    /// address, if it has authenticated.
     pub(crate) fn answer(&self, body: &[u8], source: Option<IpAddr>) -> Option<Vec<u8>> {
         let call = messages::decode::<Call>(body)
             .filter(|it| it.quorum == self.cluster_incarnation.as_u128())?;

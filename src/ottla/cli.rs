@@ -1,4 +1,5 @@
-//! Joins the command line (the crate `ottla-cli`) and the node: the former starts the latter, whose console runs commands in turn.
+//! Joins the command line (the crate `ottla-cli`) and the node: the former starts the latter, whose
+//! console runs commands in turn.
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -20,7 +21,8 @@ use crate::telemetry::facts::temporary_data_warning;
 
 /// Runs a command line; a node that it starts works on `disks`.
 pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> ExitCode {
-    // Nearly every file that ottla creates holds records or secrets. The operator's umask still decides about the group.
+    // Nearly every file that ottla creates holds records or secrets. The operator's umask still
+    // decides about the group.
     umask(umask(Mode::RWXO) | Mode::RWXO);
     let final_code = Cell::new(None);
     let server = ottla_cli::Server {
@@ -79,7 +81,8 @@ fn run_node(config: NodeConfig, disks: &Disks) -> Result<()> {
                 tracing::info!(target: "ottla::cli::node", "restarted with the new address");
                 node = restarted;
             }
-            // Decision 0021: nothing more is answered, flushed or marked clean by a process that can't trust itself.
+            // Decision 0021: nothing more is answered, flushed or marked clean by a process that
+            // can't trust itself.
             Ending::Fatal(reason) => {
                 // Its destructors would wait for threads that may never come back.
                 std::mem::forget(node);
@@ -89,7 +92,8 @@ fn run_node(config: NodeConfig, disks: &Disks) -> Result<()> {
     }
 }
 
-/// Opens the console of a node that has started. Returns `None` if the node was asked to stop during its start.
+/// Opens the console of a node that has started. Returns `None` if the node was asked to stop
+/// during its start.
 fn finish_start(started: Result<Node, StartError>) -> Result<Option<Node>> {
     let node = match started {
         Ok(node) => node,

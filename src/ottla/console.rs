@@ -1,8 +1,12 @@
-//! The console behind the HTTP listener: its files, and the commands that its pages run (decision 0028).
+//! The console behind the HTTP listener: its files, and the commands that its pages run (decision
+//! 0028).
 //!
-//! - A page knows nothing that the command line does not: it runs a command from a fixed list and gets its JSON.
-//! - A1: the command's Kafka requests are answered in the user's name, by the handlers that answer that user's connections.
-//! - All commands share one thread, which starts with the first of them. So consoles take one core at most.
+//! - A page knows nothing that the command line does not: it runs a command from a fixed list and
+//!   gets its JSON.
+//! - A1: the command's Kafka requests are answered in the user's name, by the handlers that answer
+//!   that user's connections.
+//! - All commands share one thread, which starts with the first of them. So consoles take one core
+//!   at most.
 
 pub mod commands;
 pub mod files;
@@ -51,7 +55,8 @@ pub type Runner = fn(Invocation) -> Pin<Box<dyn Future<Output = Outcome>>>;
 #[derive(Debug)]
 pub struct Console {
     monitor: Arc<Monitor>,
-    /// Connections to other nodes that no command uses now. Each command has its own: answers come in order, and a slow one would hold up the rest.
+    /// Connections to other nodes that no command uses now. Each command has its own: answers come
+    /// in order, and a slow one would hold up the rest.
     idle: Mutex<Vec<Carriers>>,
     is_broker: bool,
     registry_url: Option<Secret>,
@@ -82,7 +87,8 @@ impl Console {
         let _ = self.runner.set(runner);
     }
 
-    /// Runs a command once there is room; dropping the future ends it. The room stays taken while the permit is held.
+    /// Runs a command once there is room; dropping the future ends it. The room stays taken while
+    /// the permit is held.
     ///
     /// # Errors
     /// Why the node runs no commands now.

@@ -1,9 +1,13 @@
-//! The HTTP listener: the console, the schema registry, producing, metrics, health and dumps, on a thread of its own.
+//! The HTTP listener: the console, the schema registry, producing, metrics, health and dumps, on a
+//! thread of its own.
 //!
-//! - Connections are kept alive. Their number is bounded, and so are the requests in progress and the bytes of their bodies. A request
-//!   beyond these bounds waits, and then gets status 503. See [`admission`].
-//! - When all connections are taken, a new one replaces one that has been idle or silent for a while. Until then it waits, even for a probe.
-//! - Probes are answered on this thread. Pages are made on others, so a large page or a slow disk holds up no probe.
+//! - Connections are kept alive. Their number is bounded, and so are the requests in progress and
+//!   the bytes of their bodies. A request beyond these bounds waits, and then gets status 503. See
+//!   [`admission`].
+//! - When all connections are taken, a new one replaces one that has been idle or silent for a
+//!   while. Until then it waits, even for a probe.
+//! - Probes are answered on this thread. Pages are made on others, so a large page or a slow disk
+//!   holds up no probe.
 
 mod admission;
 mod connection;
@@ -56,7 +60,8 @@ pub struct HttpServer {
     /// `http` or `https`.
     pub scheme: &'static str,
     pub has_console: bool,
-    /// Each message asks for a drain, and is dropped when that is done. Closing the channel ends the thread.
+    /// Each message asks for a drain, and is dropped when that is done. Closing the channel ends
+    /// the thread.
     running: Option<(mpsc::Sender<SyncSender<()>>, JoinHandle<()>)>,
 }
 
@@ -125,7 +130,8 @@ impl HttpServer {
         })
     }
 
-    /// Refuses new produce and registry calls, and blocks until those in progress are answered. Probes and metrics are still served.
+    /// Refuses new produce and registry calls, and blocks until those in progress are answered.
+    /// Probes and metrics are still served.
     pub(crate) fn finish_requests(&self) {
         let (done, is_done) = sync_channel(0);
         if let Some((drains, _)) = &self.running

@@ -1,7 +1,9 @@
-//! ottla is a log store that speaks the Apache Kafka protocol. It is one binary and needs no JVM and no formatting step.
+//! ottla is a log store that speaks the Apache Kafka protocol. It is one binary and needs no JVM
+//! and no formatting step.
 //!
-//! This crate builds a [`node`] out of ottla's other crates, and [`cli::run`] is the binary's entry point. ARCHITECTURE.md
-//! describes each crate. [`testing`] runs a cluster inside your own tests. The other public items exist for ottla's own parts and tests.
+//! This crate builds a [`node`] out of ottla's other crates, and [`cli::run`] is the binary's entry
+//! point. ARCHITECTURE.md describes each crate. [`testing`] runs a cluster inside your own tests.
+//! The other public items exist for ottla's own parts and tests.
 
 mod checkup;
 pub mod cli;

@@ -1,9 +1,11 @@
-//! What a node shows of itself: metrics, health, and its state for a bug report (docs/monitoring.md).
+//! What a node shows of itself: metrics, health, and its state for a bug report
+//! (docs/monitoring.md).
 //!
-//! - Everything but the history is computed when it is asked for, from counters and published views. No data core waits for it.
+//! - Everything but the history is computed when it is asked for, from counters and published
+//!   views. No data core waits for it.
 //! - It answers from the beginning of a start, with what exists by then.
-//! - Each partition is reported by its leader, each group by its coordinator, the cluster by its controller: sums over
-//!   nodes count nothing twice.
+//! - Each partition is reported by its leader, each group by its coordinator, the cluster by its
+//!   controller: sums over nodes count nothing twice.
 
 mod activity;
 mod catalog;
@@ -170,8 +172,9 @@ impl Monitor {
         self.is_stopping.store(true, Ordering::Release);
     }
 
-    /// The groups that this node coordinates, with their lag. It asks other nodes, and waits a second for them at most. If there are
-    /// too many, it returns the most important ones, and the metrics count the rest.
+    /// The groups that this node coordinates, with their lag. It asks other nodes, and waits a
+    /// second for them at most. If there are too many, it returns the most important ones, and the
+    /// metrics count the rest.
     pub async fn groups(&self) -> Vec<GroupLag> {
         let Some(broker) = self.serving_broker() else {
             return Vec::new();

@@ -1,14 +1,19 @@
-//! Assembles a node from its components. Only this module knows all of them, and the order in which they start and stop.
+//! Assembles a node from its components. Only this module knows all of them, and the order in which
+//! they start and stop.
 //!
-//! At startup, the node reads its certificates and secrets and binds its listeners, so that a port conflict fails before anything is
-//! changed. It then serves HTTP, locks and reads the data directories, and starts the quorum and the controller on their thread. Finally it
-//! registers the broker, starts the data plane, and waits to be unfenced.
+//! At startup, the node reads its certificates and secrets and binds its listeners, so that a port
+//! conflict fails before anything is changed. It then serves HTTP, locks and reads the data
+//! directories, and starts the quorum and the controller on their thread. Finally it registers the
+//! broker, starts the data plane, and waits to be unfenced.
 //!
-//! Shutdown reverses this order. The logs are flushed and closed before the clean-shutdown marker is written.
+//! Shutdown reverses this order. The logs are flushed and closed before the clean-shutdown marker
+//! is written.
 //!
 //! - The node serves no clients until its metadata has caught up with the quorum.
-//! - The node waits indefinitely for the other members of its quorum, and logs why it waits. It can be stopped during the wait.
-//! - An invariant violation in a partition's log stops only that replica. Any other violation is logged and stops the node (decision 0021).
+//! - The node waits indefinitely for the other members of its quorum, and logs why it waits. It can
+//!   be stopped during the wait.
+//! - An invariant violation in a partition's log stops only that replica. Any other violation is
+//!   logged and stops the node (decision 0021).
 
 use std::io;
 use std::net::SocketAddr;
@@ -69,7 +74,8 @@ use systemd::SystemdNotifier;
 
 /// How long a stopping node tries to transfer the leadership of its partitions to other brokers.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
-/// The shorter limit for a node whose address has changed. The other nodes may be unable to reach it.
+/// The shorter limit for a node whose address has changed. The other nodes may be unable to reach
+/// it.
 const RESTART_HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The file systems that a node uses. Tests can substitute simulated file systems.
@@ -93,7 +99,8 @@ impl Default for Disks {
 /// The reason why a node failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// `metadata.log.dir` is not a data directory, so the quorum's log would have no directory id to identify its disk.
+    /// `metadata.log.dir` is not a data directory, so the quorum's log would have no directory id
+    /// to identify its disk.
     #[error(
         "metadata.log.dir={dir} is not one of the data directories: remove the setting, or set it to one of the --data directories"
     )]
@@ -101,7 +108,8 @@ pub enum StartError {
         /// The value of `metadata.log.dir`.
         dir: PathBuf,
     },
-    /// A listener could not be bound, for example because its port is in use or its address does not belong to this machine.
+    /// A listener could not be bound, for example because its port is in use or its address does
+    /// not belong to this machine.
     #[error("{setting}: {source}")]
     Bind {
         /// The setting that names the address, with its value.
@@ -151,7 +159,8 @@ pub enum StartError {
         /// The malformed id.
         id: String,
     },
-    /// A recovery of the quorum was interrupted, so the node may have a mix of old and recovered files.
+    /// A recovery of the quorum was interrupted, so the node may have a mix of old and recovered
+    /// files.
     #[error("`ottla quorum recover` did not finish in {dir}: run the same command again")]
     RecoveryUnfinished {
         /// The directory of the quorum's log.
@@ -177,14 +186,16 @@ pub enum StartError {
     /// The operating system could not provide a resource such as a thread or a timer.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
-    /// The metadata thread exited during startup, or an embedded node's own thread panicked. Earlier log lines give the cause.
+    /// The metadata thread exited during startup, or an embedded node's own thread panicked.
+    /// Earlier log lines give the cause.
     #[error("the metadata thread failed during startup; the earlier log lines give the cause")]
     ThreadEnded,
 }
 
 impl StartError {
-    /// Whether the node's state can no longer be trusted after this error (decision 0021). If so, the node skips the clean shutdown: it
-    /// does not flush its logs, write the clean-shutdown marker or wait for its threads.
+    /// Whether the node's state can no longer be trusted after this error (decision 0021). If so,
+    /// the node skips the clean shutdown: it does not flush its logs, write the clean-shutdown
+    /// marker or wait for its threads.
     fn is_fatal(&self) -> bool {
         matches!(self, Self::Ended(Ending::Fatal(_)))
     }
@@ -199,7 +210,8 @@ pub enum Ending {
     Decommissioned,
     /// The node cannot continue, for the given reason.
     Fatal(String),
-    /// The host name of a listener has moved to another address of this machine. The node must start again to listen there.
+    /// The host name of a listener has moved to another address of this machine. The node must
+    /// start again to listen there.
     AddressChanged,
 }
 
@@ -216,14 +228,16 @@ impl Ending {
     }
 }
 
-/// The channel through which any thread can ask the node to stop. The first reason reported takes effect.
+/// The channel through which any thread can ask the node to stop. The first reason reported takes
+/// effect.
 #[derive(Clone, Debug)]
 struct StopChannel {
     sender: SyncSender<Ending>,
     first: watch::Sender<Option<Ending>>,
     /// Whether [`Ending::Asked`] was reported, even after another reason.
     was_asked: Arc<AtomicBool>,
-    /// False if the node is embedded in another program. An embedded node neither catches signals nor reports to systemd.
+    /// False if the node is embedded in another program. An embedded node neither catches signals
+    /// nor reports to systemd.
     owns_process: bool,
 }
 
@@ -242,7 +256,8 @@ impl StopChannel {
         )
     }
 
-    /// Creates a channel and immediately starts forwarding the process's signals to it, so that no signal is lost while the node restarts.
+    /// Creates a channel and immediately starts forwarding the process's signals to it, so that no
+    /// signal is lost while the node restarts.
     fn with_signal_handlers() -> Result<(Self, Receiver<Ending>), StartError> {
         let (channel, endings) = Self::new();
         names::spawn_signal_thread(channel.clone())?;
@@ -280,7 +295,8 @@ pub struct Node {
     endings: Receiver<Ending>,
     counters: Arc<Counters>,
     broker: Arc<Broker>,
-    /// The handle of the task that registers the broker and sends its heartbeats. `None` on a controller-only node.
+    /// The handle of the task that registers the broker and sends its heartbeats. `None` on a
+    /// controller-only node.
     lifecycle: Option<Lifecycle>,
     fetchers: Fetchers,
     data_plane: DataPlane,
@@ -311,7 +327,8 @@ impl Node {
     /// Starts a node, and returns once it is serving.
     ///
     /// # Errors
-    /// See [`StartError`]. Unless the error is fatal, nothing is left running. A retry reuses the files that were already created.
+    /// See [`StartError`]. Unless the error is fatal, nothing is left running. A retry reuses the
+    /// files that were already created.
     pub fn start(config: NodeConfig, disks: &Disks) -> Result<Self, StartError> {
         let (stop_channel, endings) = StopChannel::new();
         Self::start_with_retry(config, disks, stop_channel, endings)
@@ -327,7 +344,8 @@ impl Node {
         Self::start_with_retry(config, disks, stop_channel, endings)
     }
 
-    /// Starts a node, and begins again if one of its addresses changes while it waits for the other nodes.
+    /// Starts a node, and begins again if one of its addresses changes while it waits for the other
+    /// nodes.
     fn start_with_retry(
         config: NodeConfig,
         disks: &Disks,
@@ -571,7 +589,8 @@ impl Node {
         }
     }
 
-    /// The bound address of the first client listener. On a controller-only node, this is the address of the quorum listener.
+    /// The bound address of the first client listener. On a controller-only node, this is the
+    /// address of the quorum listener.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -588,13 +607,14 @@ impl Node {
 
     /// Blocks until the node is asked to stop or cannot continue.
     pub fn wait(&self) -> Ending {
-        // The quorum's thread holds a sender of this channel, so `recv` can fail only after that thread has exited.
+        // The quorum's thread holds a sender of this channel, so `recv` can fail only after that
+        // thread has exited.
         let gone = || Ending::Fatal("the metadata thread exited unexpectedly".to_owned());
         self.endings.recv().unwrap_or_else(|_| gone())
     }
 
-    /// Shuts the node down gracefully: transfers its leaderships, finishes the requests in flight, flushes and closes the logs, and writes
-    /// the clean-shutdown markers.
+    /// Shuts the node down gracefully: transfers its leaderships, finishes the requests in flight,
+    /// flushes and closes the logs, and writes the clean-shutdown markers.
     pub fn stop(self) {
         self.monitor.stopping();
         self.systemd.notify(systemd::STOPPING);
@@ -602,9 +622,11 @@ impl Node {
         self.stop_components();
     }
 
-    /// Transfers the leadership of partitions and then of the quorum. `timeout` applies to each of the two.
+    /// Transfers the leadership of partitions and then of the quorum. `timeout` applies to each of
+    /// the two.
     fn hand_over(&self, timeout: Duration) {
-        // Requests over HTTP may need this node's partitions, and their senders cannot retry without duplicates.
+        // Requests over HTTP may need this node's partitions, and their senders cannot retry
+        // without duplicates.
         self.http
             .iter()
             .for_each(http::HttpListenerState::finish_requests);
@@ -626,7 +648,8 @@ impl Node {
         self.fetchers.stop();
         self.monitor.end_history();
         self.data_plane.stop();
-        // Stop the quorum before the directories are unlocked, because the Raft log is written to one of them.
+        // Stop the quorum before the directories are unlocked, because the Raft log is written to
+        // one of them.
         self.quorum.stop();
         self.directories
             .shut_down(BrokerEpoch::to_wire(self.broker.epoch()));
@@ -634,7 +657,8 @@ impl Node {
         tracing::info!("stopped");
     }
 
-    /// Asks the controller for a controlled shutdown. Waits for the leaderships to move only if another broker is active.
+    /// Asks the controller for a controlled shutdown. Waits for the leaderships to move only if
+    /// another broker is active.
     fn request_controlled_shutdown(&self, timeout: Duration) {
         let Some(lifecycle) = &self.lifecycle else {
             return;
@@ -656,7 +680,8 @@ impl Node {
     }
 }
 
-/// Cleans up after a startup that failed before any log was opened, and returns `error`. After a fatal error, nothing is cleaned up.
+/// Cleans up after a startup that failed before any log was opened, and returns `error`. After a
+/// fatal error, nothing is cleaned up.
 fn abort_start(quorum: QuorumThread, directories: Directories, error: StartError) -> StartError {
     if error.is_fatal() {
         std::mem::forget((quorum, directories));
@@ -666,8 +691,8 @@ fn abort_start(quorum: QuorumThread, directories: Directories, error: StartError
     directories.abort_start(error)
 }
 
-/// Starts the tasks that call the controller. Returns the handle of the registration and heartbeat task, or `None` on a controller-only
-/// node.
+/// Starts the tasks that call the controller. Returns the handle of the registration and heartbeat
+/// task, or `None` on a controller-only node.
 fn start_controller_clients(
     broker: &Arc<Broker>,
     quorum: &QuorumThread,
@@ -715,7 +740,8 @@ fn start_controller_clients(
 /// Logs a message for each of the following settings if it is configured but has no effect:
 ///
 /// - an authorizer, while the cluster's feature level is too low to enforce it;
-/// - a cluster id or `min.insync.replicas` that differs from the value that the cluster already has.
+/// - a cluster id or `min.insync.replicas` that differs from the value that the cluster already
+///   has.
 fn warn_about_ignored_settings(config: &NodeConfig, image: &MetadataImage, cluster_id: &str) {
     if config.security.authorizer.is_some() && !is_enforced(image) {
         tracing::error!(
@@ -747,7 +773,8 @@ fn warn_about_ignored_settings(config: &NodeConfig, image: &MetadataImage, clust
     }
 }
 
-/// Waits until the local metadata image contains this broker's current registration. The image then has all earlier metadata too.
+/// Waits until the local metadata image contains this broker's current registration. The image then
+/// has all earlier metadata too.
 async fn wait_until_registered(broker: Arc<Broker>) {
     let mut versions = broker.metadata.versions();
     let mut registration = broker.registration.subscribe();
@@ -838,7 +865,8 @@ fn bind_listener(
         .map_err(|source| StartError::Bind { setting, source })
 }
 
-/// Returns the advertised endpoints. Unless `advertised.listeners` gives a port, an endpoint has the port that its listener is bound to.
+/// Returns the advertised endpoints. Unless `advertised.listeners` gives a port, an endpoint has
+/// the port that its listener is bound to.
 fn advertised_endpoints(config: &NodeConfig, listeners: &[Listener]) -> Vec<Endpoint> {
     config.advertised_endpoints(&hostname(), |wanted| {
         let position = config

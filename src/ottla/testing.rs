@@ -10,9 +10,10 @@
 //! # Ok::<(), ottla::testing::Error>(())
 //! ```
 //!
-//! The nodes listen on free ports of 127.0.0.1 and keep their data in a temporary directory. They run on threads of their own, so
-//! the blocking calls here also work inside an asynchronous test. They install no signal handler and no `tracing` subscriber, and
-//! take no settings from the environment.
+//! The nodes listen on free ports of 127.0.0.1 and keep their data in a temporary directory. They
+//! run on threads of their own, so the blocking calls here also work inside an asynchronous test.
+//! They install no signal handler and no `tracing` subscriber, and take no settings from the
+//! environment.
 
 pub mod port;
 
@@ -112,7 +113,8 @@ impl Builder {
     /// Starts the nodes, and returns when each of them serves clients and knows the others.
     ///
     /// # Errors
-    /// A setting is refused, or a node does not start. The other nodes are then stopped, and the directory is removed.
+    /// A setting is refused, or a node does not start. The other nodes are then stopped, and the
+    /// directory is removed.
     pub fn start(&self) -> Result<Cluster, Error> {
         if self.nodes == 0 {
             return Err(Error::NoNodes);
@@ -214,13 +216,15 @@ impl Cluster {
         }
     }
 
-    /// The value for a client's `bootstrap.servers`: the addresses of all nodes, separated by commas.
+    /// The value for a client's `bootstrap.servers`: the addresses of all nodes, separated by
+    /// commas.
     pub fn bootstrap(&self) -> String {
         let addresses = self.members.iter().map(|it| it.address.to_string());
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// Where clients connect to the node with this id, if there is one. A restart does not change the address.
+    /// Where clients connect to the node with this id, if there is one. A restart does not change
+    /// the address.
     pub fn address(&self, id: i32) -> Option<SocketAddr> {
         self.members
             .iter()
@@ -241,8 +245,9 @@ impl Cluster {
         self.member(id)?.stop()
     }
 
-    /// Starts a stopped node again, and waits until all running nodes serve clients. They cannot do that without a majority of
-    /// the nodes, so until a majority has been started, this returns at once.
+    /// Starts a stopped node again, and waits until all running nodes serve clients. They cannot do
+    /// that without a majority of the nodes, so until a majority has been started, this returns at
+    /// once.
     ///
     /// # Errors
     /// There is no such node, or it does not start.

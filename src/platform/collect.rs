@@ -1,7 +1,8 @@
 //! Collects into a `BTreeMap` or a `BTreeSet` with less code to compile.
 //!
-//! `collect` sorts the items before it builds a tree, so it compiles a sorting algorithm again for each type of tree. Keep it for a
-//! tree that is large and lives long, because it packs the nodes more tightly.
+//! `collect` sorts the items before it builds a tree, so it compiles a sorting algorithm again for
+//! each type of tree. Keep it for a tree that is large and lives long, because it packs the nodes
+//! more tightly.
 
 /// Adds [`CollectTree::collect_tree`] to every iterator.
 pub trait CollectTree: Iterator + Sized {

@@ -22,8 +22,9 @@ pub fn sync_all(file: &File) -> io::Result<()> {
     or_plain_fsync(file, file.sync_all())
 }
 
-/// On macOS, `fsync` leaves the data in the drive's cache, so the standard library uses `F_FULLFSYNC` instead. Network shares and
-/// some other file systems do not implement that call, and `fsync` is then the most that they offer.
+/// On macOS, `fsync` leaves the data in the drive's cache, so the standard library uses
+/// `F_FULLFSYNC` instead. Network shares and some other file systems do not implement that call,
+/// and `fsync` is then the most that they offer.
 fn or_plain_fsync(file: &File, synced: io::Result<()>) -> io::Result<()> {
     static WARNING: Once = Once::new();
     match synced {
@@ -38,7 +39,8 @@ fn or_plain_fsync(file: &File, synced: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Whether no sync was attempted. After any other error, a second sync could report success for lost data (S7).
+/// Whether no sync was attempted. After any other error, a second sync could report success for
+/// lost data (S7).
 fn is_not_implemented(error: &io::Error) -> bool {
     let refusals = [Errno::NOTSUP, Errno::OPNOTSUPP, Errno::NOTTY, Errno::INVAL];
     Errno::from_io_error(error).is_some_and(|errno| refusals.contains(&errno))
@@ -50,7 +52,8 @@ pub fn start_sync(file: &File) -> io::Result<()> {
     #[expect(unsafe_code, reason = "rustix does not have sync_file_range")]
     if crate::uses_linux_calls() {
         use std::os::fd::AsRawFd as _;
-        // A flag that waits would consume a write-back error, which the next fdatasync has to report.
+        // A flag that waits would consume a write-back error, which the next fdatasync has to
+        // report.
         let flags = libc::SYNC_FILE_RANGE_WRITE;
         // SAFETY: the file is borrowed, so its descriptor is open, and the call takes no pointer.
         if unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) } != 0 {
@@ -65,7 +68,8 @@ pub fn start_sync(file: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// Reserves space for the first `len` bytes. Linux keeps the file's length, and the fallback extends a shorter file.
+/// Reserves space for the first `len` bytes. Linux keeps the file's length, and the fallback
+/// extends a shorter file.
 pub fn allocate(file: &File, len: u64) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     if crate::uses_linux_calls() {
@@ -78,7 +82,8 @@ pub fn allocate(file: &File, len: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes reads bypass the page cache, or use it again. The fallback fails, because `F_NOCACHE` of macOS still returns cached pages.
+/// Makes reads bypass the page cache, or use it again. The fallback fails, because `F_NOCACHE` of
+/// macOS still returns cached pages.
 pub fn set_direct(file: BorrowedFd<'_>, is_direct: bool) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     if crate::uses_linux_calls() {
@@ -90,7 +95,8 @@ pub fn set_direct(file: BorrowedFd<'_>, is_direct: bool) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Waits until a part of a file is in the page cache. It stops at an error, which the next reader meets again.
+/// Waits until a part of a file is in the page cache. It stops at an error, which the next reader
+/// meets again.
 pub fn load_into_cache(file: BorrowedFd<'_>, part: Range<u64>) {
     let repeat = |read: &mut dyn FnMut(u64, usize) -> rustix::io::Result<usize>| {
         let mut position = part.start;

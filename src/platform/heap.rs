@@ -1,6 +1,7 @@
 //! The memory that the allocator holds, and how to return its free pages to the system.
 //!
-//! Only glibc needs this, because it keeps the free pages in the middle of its heaps. The fallback reports nothing and does nothing.
+//! Only glibc needs this, because it keeps the free pages in the middle of its heaps. The fallback
+//! reports nothing and does nothing.
 
 use crate::kernel_file;
 use crate::process::field;
@@ -10,7 +11,8 @@ pub fn resident_bytes() -> Option<u64> {
     field(&kernel_file("/proc/self/status")?, "RssAnon:").map(|kib| kib << 10)
 }
 
-/// The bytes that are allocated and not freed. This walks the free blocks of each heap, and locks that heap meanwhile.
+/// The bytes that are allocated and not freed. This walks the free blocks of each heap, and locks
+/// that heap meanwhile.
 pub fn allocated_bytes() -> Option<u64> {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if crate::uses_linux_calls() {
@@ -32,9 +34,11 @@ pub fn trim() {
 mod glibc {
     type Mallinfo2 = unsafe extern "C" fn() -> libc::mallinfo2;
 
-    /// `mallinfo2` came with glibc 2.33, and the release archives run on 2.28. The counters of the older call wrap at 4 GiB.
+    /// `mallinfo2` came with glibc 2.33, and the release archives run on 2.28. The counters of the
+    /// older call wrap at 4 GiB.
     pub(super) fn allocated_bytes() -> u64 {
-        // SAFETY: the name ends with a zero. The symbol has this signature, and a null pointer becomes `None`.
+        // SAFETY: the name ends with a zero. The symbol has this signature, and a null pointer
+        // becomes `None`.
         let newer = unsafe {
             let symbol = libc::dlsym(libc::RTLD_DEFAULT, c"mallinfo2".as_ptr());
             std::mem::transmute::<*mut libc::c_void, Option<Mallinfo2>>(symbol)

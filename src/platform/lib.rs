@@ -1,7 +1,8 @@
-//! The system calls that differ between Linux and macOS. Each has a portable fallback, which `OTTLA_PORTABLE=1` selects on Linux too.
+//! The system calls that differ between Linux and macOS. Each has a portable fallback, which
+//! `OTTLA_PORTABLE=1` selects on Linux too.
 //!
-//! A fallback may be slower or report less, but it never weakens a sync. The crate also holds [`sync`] and [`collect`], because every
-//! crate may use it.
+//! A fallback may be slower or report less, but it never weakens a sync. The crate also holds
+//! [`sync`] and [`collect`], because every crate may use it.
 //!
 //! The public items exist for ottla's own parts and tests.
 

@@ -1,7 +1,9 @@
 //! How much memory this process may use: the machine's, or what its control groups leave of it.
 //!
-//! - A container sees the machine's memory in every other place, and is killed when it takes more than its own.
-//! - Each group is limited by those around it, so the lowest limit on the way up counts (cgroups(7)).
+//! - A container sees the machine's memory in every other place, and is killed when it takes more
+//!   than its own.
+//! - Each group is limited by those around it, so the lowest limit on the way up counts
+//!   (cgroups(7)).
 
 use std::path::Path;
 
@@ -39,7 +41,8 @@ struct CgroupMount<'a> {
 }
 
 impl<'a> CgroupMount<'a> {
-    /// Reads a line of mountinfo: `id parent device root point options [tags] - type source options`.
+    /// Reads a line of mountinfo:
+    /// `id parent device root point options [tags] - type source options`.
     fn parse(line: &'a str) -> Option<Self> {
         let (place, kind) = line.split_once(" - ")?;
         let mut place = place.split(' ').skip(3).map(Path::new);
@@ -54,8 +57,8 @@ impl<'a> CgroupMount<'a> {
         Some(Self { root, point, is_v2 })
     }
 
-    /// The process's group in this tree, from a line of its own: `number:controllers:path`, with neither number nor
-    /// controllers in version 2.
+    /// The process's group in this tree, from a line of its own: `number:controllers:path`, with
+    /// neither number nor controllers in version 2.
     fn group<'g>(&self, line: &'g str) -> Option<&'g Path> {
         let mut fields = line.splitn(3, ':').skip(1);
         let controllers = fields.next()?;
@@ -110,7 +113,8 @@ mod tests {
         cgroup_limit(&|path| all.get(path).cloned())
     }
 
-    /// Request buffers took an eighth of the machine's memory in a container that had less than that.
+    /// Request buffers took an eighth of the machine's memory in a container that had less than
+    /// that.
     #[test]
     fn the_lowest_limit_on_the_way_up_counts() {
         let files = [

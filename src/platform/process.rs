@@ -1,4 +1,5 @@
-//! The limits, priority and counters of this process. A counter that the system does not provide is `None`.
+//! The limits, priority and counters of this process. A counter that the system does not provide is
+//! `None`.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
@@ -9,11 +10,13 @@ use rustix::process::{Pid, Resource, Signal, getpid, getppid, getrlimit, kill_pr
 
 use crate::{kernel_file, uses_linux_calls};
 
-/// macOS reports no hard limit on descriptors, but rejects an unlimited soft limit. Its setrlimit(2) recommends this value.
+/// macOS reports no hard limit on descriptors, but rejects an unlimited soft limit. Its
+/// setrlimit(2) recommends this value.
 const OPEN_MAX: u64 = 10_240;
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Raises the soft limit on descriptors to the hard limit. The fallback raises it no further than to `OPEN_MAX`.
+/// Raises the soft limit on descriptors to the hard limit. The fallback raises it no further than
+/// to `OPEN_MAX`.
 pub fn raise_descriptor_limit() -> io::Result<()> {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = if uses_linux_calls() {
@@ -25,7 +28,8 @@ pub fn raise_descriptor_limit() -> io::Result<()> {
     Ok(setrlimit(Resource::Nofile, limit)?)
 }
 
-/// Lowers the priority of the calling thread. The fallback does nothing, because outside Linux `nice` affects the whole process.
+/// Lowers the priority of the calling thread. The fallback does nothing, because outside Linux
+/// `nice` affects the whole process.
 pub fn lower_thread_priority(niceness: i32) -> io::Result<()> {
     if uses_linux_calls() {
         rustix::process::nice(niceness)?;
@@ -33,7 +37,8 @@ pub fn lower_thread_priority(niceness: i32) -> io::Result<()> {
     Ok(())
 }
 
-/// Arranges for this process to get SIGTERM when its parent exits. Returns false if `parent` is no longer its parent.
+/// Arranges for this process to get SIGTERM when its parent exits. Returns false if `parent` is no
+/// longer its parent.
 pub fn terminate_with_parent(parent: i32) -> io::Result<bool> {
     let is_parent = move || getppid().map(Pid::as_raw_pid) == Some(parent);
     #[cfg(target_os = "linux")]
@@ -95,7 +100,8 @@ pub fn disk_bytes() -> Option<(u64, u64)> {
     field(&text, "read_bytes:").zip(field(&text, "write_bytes:"))
 }
 
-/// The bytes that the calling thread has read from disks. This is cheap enough for the path of a request.
+/// The bytes that the calling thread has read from disks. This is cheap enough for the path of a
+/// request.
 pub fn thread_disk_read_bytes() -> Option<u64> {
     thread_local! {
         static COUNTERS: Option<File> = uses_linux_calls().then(|| File::open("/proc/thread-self/io").ok()).flatten();

@@ -11,9 +11,11 @@ use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
 use crate::file::COPY_BYTES;
 
-/// Writes the buffers with one call. If `more` is set, Linux lets them share a packet with the next write.
+/// Writes the buffers with one call. If `more` is set, Linux lets them share a packet with the next
+/// write.
 ///
-/// Like `sendfile`, the fallback relies on SIGPIPE being ignored, which Rust's runtime arranges in every program and test.
+/// Like `sendfile`, the fallback relies on SIGPIPE being ignored, which Rust's runtime arranges in
+/// every program and test.
 pub fn send(socket: BorrowedFd<'_>, buffers: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
     let with = |flags| sendmsg(socket, buffers, &mut SendAncillaryBuffer::default(), flags);
     #[cfg(target_os = "linux")]
@@ -42,13 +44,15 @@ pub fn send_file(
             count,
         )?);
     }
-    // Bytes that the socket does not accept are read again by the next call, so a slow client holds no memory.
+    // Bytes that the socket does not accept are read again by the next call, so a slow client holds
+    // no memory.
     let mut buffer = vec![0; count.min(COPY_BYTES)];
     let read = retry_on_intr(|| pread(file, &mut buffer[..], position))?;
     send(socket, &[IoSlice::new(&buffer[..read])], false)
 }
 
-/// Closes the connection when sent bytes stay unacknowledged for this long. The fallback keeps the system's own limit.
+/// Closes the connection when sent bytes stay unacknowledged for this long. The fallback keeps the
+/// system's own limit.
 pub fn limit_unacknowledged(socket: BorrowedFd<'_>, limit: Duration) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     if crate::uses_linux_calls() {
@@ -60,7 +64,8 @@ pub fn limit_unacknowledged(socket: BorrowedFd<'_>, limit: Duration) -> io::Resu
 
 /// Reports the socket as readable only when `mark` bytes have arrived.
 ///
-/// The fallback does nothing, because the caller relies on Linux waking a reader when the mark is lowered.
+/// The fallback does nothing, because the caller relies on Linux waking a reader when the mark is
+/// lowered.
 pub fn set_low_water(socket: BorrowedFd<'_>, mark: usize) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     #[expect(unsafe_code, reason = "neither rustix nor socket2 has this option")]
@@ -71,7 +76,8 @@ pub fn set_low_water(socket: BorrowedFd<'_>, mark: usize) -> io::Result<()> {
         let fd = socket.as_raw_fd();
         let level = libc::SOL_SOCKET;
         let option = libc::SO_RCVLOWAT;
-        // SAFETY: the socket is borrowed, so its descriptor is open, and the call reads `size` bytes of `value`.
+        // SAFETY: the socket is borrowed, so its descriptor is open, and the call reads `size`
+        // bytes of `value`.
         if unsafe { libc::setsockopt(fd, level, option, (&raw const value).cast(), size) } != 0 {
             return Err(io::Error::last_os_error());
         }
@@ -79,7 +85,8 @@ pub fn set_low_water(socket: BorrowedFd<'_>, mark: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// The address of a Unix socket. On Linux, a name that begins with `@` is an abstract name instead of a path.
+/// The address of a Unix socket. On Linux, a name that begins with `@` is an abstract name instead
+/// of a path.
 pub fn unix_address(name: &OsStr) -> io::Result<SocketAddr> {
     #[cfg(target_os = "linux")]
     if let Some(name) = name.as_encoded_bytes().strip_prefix(b"@") {

@@ -1,7 +1,8 @@
 //! A mutex and a condition variable that ignore poisoning.
 //!
-//! A release build aborts on a panic, so its locks are never poisoned. In a test, a poisoned lock would only turn one panic into many.
-//! The guard is the standard library's, because it appears in public signatures.
+//! A release build aborts on a panic, so its locks are never poisoned. In a test, a poisoned lock
+//! would only turn one panic into many. The guard is the standard library's, because it appears in
+//! public signatures.
 
 use std::fmt;
 use std::sync::{self, MutexGuard, PoisonError, TryLockError};

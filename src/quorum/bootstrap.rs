@@ -1,13 +1,15 @@
-//! Decides whether a node without a quorum joins one, creates one or waits, based on its peers' `Hello` responses. Pure: it uses no I/O and
-//! no clock.
+//! Decides whether a node without a quorum joins one, creates one or waits, based on its peers'
+//! `Hello` responses. Pure: it uses no I/O and no clock.
 //!
-//! - To avoid a second cluster, a node creates a cluster only if *every* peer has answered, has the same `--peers`, and knows of no quorum.
-//!   A peer that stores committed entries reports a quorum, so a new, empty quorum never replaces those entries.
+//! - To avoid a second cluster, a node creates a cluster only if *every* peer has answered, has the
+//!   same `--peers`, and knows of no quorum. A peer that stores committed entries reports a quorum,
+//!   so a new, empty quorum never replaces those entries.
 //! - Only the node with the lowest id creates the cluster.
-//! - Peers that are listed without ids report their own ids. A host name can resolve differently on each machine, so the nodes also check
-//!   that they have all found the same ids at the same addresses.
-//! - A node that finds a mismatch logs it and waits for an operator to fix it. As an exception, a node may join an existing quorum
-//!   even if its `--peers` differs.
+//! - Peers that are listed without ids report their own ids. A host name can resolve differently on
+//!   each machine, so the nodes also check that they have all found the same ids at the same
+//!   addresses.
+//! - A node that finds a mismatch logs it and waits for an operator to fix it. As an exception, a
+//!   node may join an existing quorum even if its `--peers` differs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,7 +33,8 @@ pub(super) struct PeerResponse {
 pub(super) enum BootstrapStep {
     /// Wait, and then ask the peers again.
     Wait(WaitReason),
-    /// A quorum exists. Store its cluster id on disk, start Raft, and wait for the leader to contact this node.
+    /// A quorum exists. Store its cluster id on disk, start Raft, and wait for the leader to
+    /// contact this node.
     Join { cluster: Uuid },
     /// Create a quorum with these members.
     Initialize {
@@ -69,19 +72,23 @@ pub(super) enum WaitReason {
     },
     /// Two addresses of the peer list answer with the same node id.
     DuplicateId { node: BrokerId, peers: [Peer; 2] },
-    /// None of the configured peer addresses has led to this node itself. The value lists the configured peers.
+    /// None of the configured peer addresses has led to this node itself. The value lists the
+    /// configured peers.
     Unnamed(Vec<Peer>),
-    /// A peer's host name resolves to several addresses, so a different machine may answer each call.
+    /// A peer's host name resolves to several addresses, so a different machine may answer each
+    /// call.
     Ambiguous(Peer),
     /// This node is waiting for these peers, which have not yet learned the ids of all other peers.
     Finding(Vec<BrokerId>),
     /// This peer has the lowest id, so it will create the cluster.
     Lowest(BrokerId),
-    /// A member of an existing cluster is contacting this node, so no new cluster may be created. The values are that member's id and IP.
+    /// A member of an existing cluster is contacting this node, so no new cluster may be created.
+    /// The values are that member's id and IP.
     Called(BrokerId, core::net::IpAddr),
 }
 
-/// Returns the peer list with each missing node id filled in from that peer's response. Returns `None` while any id is still unknown.
+/// Returns the peer list with each missing node id filled in from that peer's response. Returns
+/// `None` while any id is still unknown.
 pub(super) fn fill_in_peer_ids(responses: &[PeerResponse]) -> Option<Vec<Peer>> {
     let named = |response: &PeerResponse| {
         let reported_id = || response.hello.map(|hello| hello.node);
@@ -315,7 +322,8 @@ mod tests {
         }
     }
 
-    /// Builds the response of `node`. `is_named` says whether the node's entry in `--peers` includes the node id.
+    /// Builds the response of `node`. `is_named` says whether the node's entry in `--peers`
+    /// includes the node id.
     fn peer_response(node: i32, is_named: bool, hello: Option<Hello>) -> PeerResponse {
         let mut peer = peer(node);
         peer.id = peer.id.filter(|_| is_named);
@@ -373,8 +381,8 @@ mod tests {
         }
     }
 
-    /// Two of three disks were wiped, and the third node is down. The two empty nodes must wait, because the third may hold committed
-    /// entries.
+    /// Two of three disks were wiped, and the third node is down. The two empty nodes must wait,
+    /// because the third may hold committed entries.
     #[test]
     fn a_majority_of_empty_nodes_does_not_create_a_second_cluster() {
         let wait = BootstrapStep::Wait(WaitReason::Silent(vec![peer(3)]));
@@ -398,8 +406,8 @@ mod tests {
             ),
             join
         );
-        // Node 1 joins even if node 3 was started with a different --peers list. Node 3 is already a member of a cluster, and the
-        // stored membership takes precedence over --peers.
+        // Node 1 joins even if node 3 was started with a different --peers list. Node 3 is already
+        // a member of a cluster, and the stored membership takes precedence over --peers.
         let other = Hello {
             peers: PeersDigest(2),
             ..member_hello(3)
@@ -410,7 +418,8 @@ mod tests {
         );
     }
 
-    /// A node has stored the cluster id, but crashed before it wrote the first entry. The next attempt uses the same id.
+    /// A node has stored the cluster id, but crashed before it wrote the first entry. The next
+    /// attempt uses the same id.
     #[test]
     fn an_interrupted_bootstrap_keeps_its_cluster_id() {
         let named = |node| Hello {
@@ -485,7 +494,8 @@ mod tests {
         assert_eq!(decide_next_step(&empty_node_hello(1), &[]), begin);
     }
 
-    /// Returns the decision of node `me` if the peers are listed without ids, and every node has received the responses in `answers`.
+    /// Returns the decision of node `me` if the peers are listed without ids, and every node has
+    /// received the responses in `answers`.
     fn next_step_without_peer_ids(me: i32, answers: &[(i32, Option<Hello>)]) -> BootstrapStep {
         let mut responses: Vec<PeerResponse> = answers
             .iter()
@@ -507,7 +517,8 @@ mod tests {
         decide_next_step(&me, &responses)
     }
 
-    /// Regression: three nodes whose peers were listed without ids created three separate clusters, each of which looked healthy.
+    /// Regression: three nodes whose peers were listed without ids created three separate clusters,
+    /// each of which looked healthy.
     #[test]
     fn peers_listed_without_ids_form_a_single_cluster() {
         let all = [1, 2, 3].map(|node| (node, Some(empty_node_hello(node))));
@@ -542,8 +553,9 @@ mod tests {
         let twin = (3, Some(empty_node_hello(1)));
         let said = wait(next_step_without_peer_ids(2, &[all[0], all[1], twin]));
         assert!(said.contains("node 1 answers at h1:9093 and at h3:9093"));
-        // Nodes 1 and 2 have different digests of their peer lists. In the first case the addresses are the same, but node 2 has not
-        // learned the peers' ids yet. In the second case the lists really differ.
+        // Nodes 1 and 2 have different digests of their peer lists. In the first case the addresses
+        // are the same, but node 2 has not learned the peers' ids yet. In the second case the lists
+        // really differ.
         let responses = [1, 2].map(|node| peer_response(node, false, Some(empty_node_hello(node))));
         let peers: Vec<Peer> = responses
             .iter()

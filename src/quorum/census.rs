@@ -1,4 +1,5 @@
-//! Finds out which nodes are listening at a list of quorum addresses. Offline commands use it while their own node is stopped.
+//! Finds out which nodes are listening at a list of quorum addresses. Offline commands use it while
+//! their own node is stopped.
 
 use std::time::Duration;
 
@@ -29,7 +30,8 @@ pub enum ProbeResult {
     },
 }
 
-/// Asks all quorum addresses concurrently which node is listening there. The query changes nothing on the nodes.
+/// Asks all quorum addresses concurrently which node is listening there. The query changes nothing
+/// on the nodes.
 pub async fn probe_addresses(
     addresses: Vec<String>,
     security: &ClientSecurity,

@@ -1,22 +1,27 @@
-//! Repairs or replaces a node's copy of the quorum's log at startup, if that copy is damaged or missing.
+//! Repairs or replaces a node's copy of the quorum's log at startup, if that copy is damaged or
+//! missing.
 //!
-//! - A node that is the quorum's only member rebuilds its files from their intact parts, if that loses no entry.
-//! - In a quorum with several members, the damage may have erased votes and acknowledgements on which other nodes rely. The node therefore
-//!   takes a new voter id, renames its Raft files and joins like a node with a new disk. It keeps its directory id and its partitions.
-//! - Before it discards its log, the node waits until it can reach two peers with intact metadata. A node that was started with `--join`
-//!   waits for the leader instead. Meanwhile the files and the voter id are unchanged, so that an operator can still restore the log.
+//! - A node that is the quorum's only member rebuilds its files from their intact parts, if that
+//!   loses no entry.
+//! - In a quorum with several members, the damage may have erased votes and acknowledgements on
+//!   which other nodes rely. The node therefore takes a new voter id, renames its Raft files and
+//!   joins like a node with a new disk. It keeps its directory id and its partitions.
+//! - Before it discards its log, the node waits until it can reach two peers with intact metadata.
+//!   A node that was started with `--join` waits for the leader instead. Meanwhile the files and
+//!   the voter id are unchanged, so that an operator can still restore the log.
 
 use ottla_raft::{Raft, StartError, inspect};
 
 use super::{PEER_POLL_INTERVAL, QuorumError, QuorumLog, QuorumStartup, ThrottledWarning, node_id};
 
-/// Before a node discards its damaged quorum log, it must reach this many peers with intact metadata. Fewer peers could not form a
-/// majority without this node. The rule does not apply to a node started with `--join`.
+/// Before a node discards its damaged quorum log, it must reach this many peers with intact
+/// metadata. Fewer peers could not form a majority without this node. The rule does not apply to a
+/// node started with `--join`.
 const INTACT_PEERS_MIN: usize = 2;
 
 impl QuorumStartup {
-    /// Repairs a damaged or missing quorum log, or discards the log so that the node copies the metadata from other nodes. Before
-    /// discarding the log, waits until those nodes are reachable.
+    /// Repairs a damaged or missing quorum log, or discards the log so that the node copies the
+    /// metadata from other nodes. Before discarding the log, waits until those nodes are reachable.
     pub(super) async fn handle_damaged_log(&self) -> Result<(), QuorumError> {
         let disk = &*self.config.disk;
         let dir = &self.config.log_dir;

@@ -1,5 +1,6 @@
-//! Background tasks that react to the quorum's membership. They keep the node's addresses of other members up to date, store its own
-//! address, and guard against the accidental creation of a second cluster.
+//! Background tasks that react to the quorum's membership. They keep the node's addresses of other
+//! members up to date, store its own address, and guard against the accidental creation of a second
+//! cluster.
 
 use std::sync::Arc;
 
@@ -8,10 +9,12 @@ use ottla_raft::Raft;
 use super::membership::MembershipManager;
 use super::{ClusterIdentity, WARNING_INTERVAL};
 
-/// After each change of the membership, updates the known addresses, closes unneeded connections and stores this node's own address.
+/// After each change of the membership, updates the known addresses, closes unneeded connections
+/// and stores this node's own address.
 ///
-/// `would_found` is true if the node's settings name no other node, so that with an empty disk it would create a second cluster instead
-/// of rejoining this one. This task warns about that as soon as the quorum has several voters.
+/// `would_found` is true if the node's settings name no other node, so that with an empty disk it
+/// would create a second cluster instead of rejoining this one. This task warns about that as soon
+/// as the quorum has several voters.
 pub(super) async fn follow_membership_changes(
     manager: Arc<MembershipManager>,
     identity: Arc<dyn ClusterIdentity>,
@@ -40,8 +43,9 @@ pub(super) async fn follow_membership_changes(
     }
 }
 
-/// Keeps sending `Hello` to `address` for as long as no member of the quorum has that address. If a node starts there with an empty disk,
-/// it learns that the cluster exists, and does not create a second one. `address` comes from `--join` or `--peers`.
+/// Keeps sending `Hello` to `address` for as long as no member of the quorum has that address. If a
+/// node starts there with an empty disk, it learns that the cluster exists, and does not create a
+/// second one. `address` comes from `--join` or `--peers`.
 pub(super) async fn announce_cluster_to_non_member(
     manager: Arc<MembershipManager>,
     address: String,
@@ -58,7 +62,8 @@ pub(super) async fn announce_cluster_to_non_member(
                 is_initialized: true,
                 ..manager.peer_poller.listener_state.hello()
             };
-            // The response does not matter. The call only tells the recipient that this cluster exists.
+            // The response does not matter. The call only tells the recipient that this cluster
+            // exists.
             drop(
                 manager
                     .peer_poller
@@ -71,7 +76,8 @@ pub(super) async fn announce_cluster_to_non_member(
     }
 }
 
-/// Runs on a node without a quorum listener. Warns periodically if the stored membership lists other nodes, which this node cannot reach.
+/// Runs on a node without a quorum listener. Warns periodically if the stored membership lists
+/// other nodes, which this node cannot reach.
 pub(super) async fn warn_of_missing_listener(raft: Raft) {
     let metrics = raft.metrics();
     let members = metrics.voters.iter().chain(&metrics.observers);

@@ -1,7 +1,9 @@
-//! The `Hello` message, with which nodes identify themselves even before they share a quorum. Pure: it uses no I/O and no clock.
+//! The `Hello` message, with which nodes identify themselves even before they share a quorum. Pure:
+//! it uses no I/O and no clock.
 //!
-//! It uses Kafka's framing and big-endian field encoding, as described in docs/formats/hello.md. A request holds the caller's own `Hello`,
-//! its node id, or nothing. The response is the recipient's `Hello`. Health checks between nodes use the same call with their own format.
+//! It uses Kafka's framing and big-endian field encoding, as described in docs/formats/hello.md. A
+//! request holds the caller's own `Hello`, its node id, or nothing. The response is the recipient's
+//! `Hello`. Health checks between nodes use the same call with their own format.
 
 use std::collections::BTreeSet;
 
@@ -13,15 +15,17 @@ use ottla_wire::writer::{Segments, Writer};
 use uuid::Uuid;
 
 const MAGIC: i32 = i32::from_be_bytes(*b"OTHE");
-/// The format version of `Hello`. Decoders ignore it: new fields are appended, so an older node can still read the fields that it knows.
+/// The format version of `Hello`. Decoders ignore it: new fields are appended, so an older node can
+/// still read the fields that it knows.
 const VERSION: i16 = 1;
 
 /// A node's identity and its state in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Hello {
     pub(super) node: BrokerId,
-    /// The id of the directory that holds the node's quorum log. A wiped disk gets a new id. A node that has discarded a damaged quorum
-    /// log must also look like a node with a new disk, so it sends a new id (its voter id) in place of the directory's id.
+    /// The id of the directory that holds the node's quorum log. A wiped disk gets a new id. A node
+    /// that has discarded a damaged quorum log must also look like a node with a new disk, so it
+    /// sends a new id (its voter id) in place of the directory's id.
     pub(super) directory: Uuid,
     /// The cluster that the node's disk belongs to.
     pub(super) cluster: Option<Uuid>,
@@ -29,14 +33,16 @@ pub(super) struct Hello {
     pub(super) is_initialized: bool,
     /// The digest of the node's `--peers`. Nodes create a cluster only if their digests are equal.
     pub(super) peers: PeersDigest,
-    /// The id that the cluster got at its last recovery, restore or import, if any. This field is sent in responses, but not in requests.
+    /// The id that the cluster got at its last recovery, restore or import, if any. This field is
+    /// sent in responses, but not in requests.
     pub(super) incarnation: Option<Uuid>,
 }
 
 /// Pairs of a node id and a quorum address at which that node may be reachable.
 pub(super) type Addresses = Vec<(BrokerId, String)>;
 
-/// The address lists that a node appends to its `Hello` response. A list is `None` if the message does not include it.
+/// The address lists that a node appends to its `Hello` response. A list is `None` if the message
+/// does not include it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct KnownAddresses {
     /// The responding node's `--peers`.
@@ -59,7 +65,8 @@ pub(super) fn read_addresses(reader: &mut Reader<'_>) -> Result<Addresses, Decod
     Ok(all.into_iter().flatten().collect())
 }
 
-/// Returns the bytes in `writer`, or an empty vector if encoding failed, for example because a string was too long.
+/// Returns the bytes in `writer`, or an empty vector if encoding failed, for example because a
+/// string was too long.
 pub(super) fn encoded_bytes(writer: Writer) -> Vec<u8> {
     let bytes = writer.finish().ok().and_then(Segments::into_bytes);
     bytes.unwrap_or_default().to_vec()
@@ -103,7 +110,8 @@ impl Hello {
         self.encode_response(&KnownAddresses::default())
     }
 
-    /// Encodes this `Hello` as a response, and appends `known`, the node addresses that this node knows.
+    /// Encodes this `Hello` as a response, and appends `known`, the node addresses that this node
+    /// knows.
     pub(super) fn encode_response(&self, known: &KnownAddresses) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.i32(MAGIC);
@@ -127,7 +135,8 @@ impl Hello {
         encoded_bytes(writer)
     }
 
-    /// The id that all members of one quorum share: the id from the last recovery, restore or import, or else the cluster id.
+    /// The id that all members of one quorum share: the id from the last recovery, restore or
+    /// import, or else the cluster id.
     pub(super) fn quorum_id(&self) -> Option<Uuid> {
         self.incarnation.or(self.cluster)
     }
@@ -203,8 +212,8 @@ mod tests {
             assert_eq!(Hello::decode(&bytes), Ok(hello));
             bytes.push(1);
             assert_eq!(Hello::decode(&bytes), Ok(hello));
-            // A truncated message is rejected, unless it ends just before an optional part: after the fixed fields (47 bytes) or after the
-            // empty peer list (51 bytes).
+            // A truncated message is rejected, unless it ends just before an optional part: after
+            // the fixed fields (47 bytes) or after the empty peer list (51 bytes).
             for cut in (0..bytes.len() - 1).filter(|cut| ![47, 51].contains(cut)) {
                 assert!(Hello::decode(&bytes[..cut]).is_err());
             }

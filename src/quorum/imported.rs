@@ -1,10 +1,13 @@
-//! The first start of a node that was imported from Apache Kafka (decision 0038) or restored from a backup.
+//! The first start of a node that was imported from Apache Kafka (decision 0038) or restored from a
+//! backup.
 //!
-//! - The node decides whether to create or join a cluster by the usual rules, in `bootstrap`. So if a node's import is repeated later,
-//!   the node joins the existing cluster and never creates a second one.
-//! - Only the node that creates the quorum uses its imported metadata. All others copy the metadata from that node.
-//! - After a crash, the next start repeats this procedure if the file of imported metadata still exists. That loses no Raft entry,
-//!   because the file is removed before Raft first starts.
+//! - The node decides whether to create or join a cluster by the usual rules, in `bootstrap`. So if
+//!   a node's import is repeated later, the node joins the existing cluster and never creates a
+//!   second one.
+//! - Only the node that creates the quorum uses its imported metadata. All others copy the metadata
+//!   from that node.
+//! - After a crash, the next start repeats this procedure if the file of imported metadata still
+//!   exists. That loses no Raft entry, because the file is removed before Raft first starts.
 
 use std::io;
 use std::path::Path;
@@ -18,11 +21,13 @@ use super::{
     PEER_POLL_INTERVAL, QuorumError, QuorumStartup, ThrottledWarning, node_id, raft_member,
 };
 
-/// The name of the metadata snapshot file that an import or restore writes next to the quorum's directory.
+/// The name of the metadata snapshot file that an import or restore writes next to the quorum's
+/// directory.
 pub const IMPORTED_METADATA_FILE: &str = "imported-metadata";
 
 impl QuorumStartup {
-    /// At the first start after an import or restore, creates the quorum or waits until another node has done so. Otherwise does nothing.
+    /// At the first start after an import or restore, creates the quorum or waits until another
+    /// node has done so. Otherwise does nothing.
     pub(super) async fn bootstrap_after_import(&self) -> Result<(), QuorumError> {
         let disk = &*self.config.disk;
         let dir = &self.config.log_dir;
@@ -47,8 +52,8 @@ impl QuorumStartup {
             .map_err(failed)
     }
 
-    /// Waits until it is clear which node creates the quorum. If this node must create it, returns this node's directory id and address.
-    /// Returns `None` if another node has created the quorum.
+    /// Waits until it is clear which node creates the quorum. If this node must create it, returns
+    /// this node's directory id and address. Returns `None` if another node has created the quorum.
     async fn wait_for_quorum_creator(&self) -> Option<InitialVoter> {
         if !self.seeds.is_empty() {
             self.await_leader_at_join_addresses().await;
@@ -77,8 +82,8 @@ impl QuorumStartup {
         }
     }
 
-    /// Writes the Raft files of a new quorum, with the metadata snapshot in `file` and with this node as the only voter. The node adds the
-    /// other peers later, once it is the leader.
+    /// Writes the Raft files of a new quorum, with the metadata snapshot in `file` and with this
+    /// node as the only voter. The node adds the other peers later, once it is the leader.
     fn create_quorum(
         &self,
         file: &dyn ottla_raft::fs::File,

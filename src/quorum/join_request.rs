@@ -1,5 +1,5 @@
-//! Encodes and decodes a node's *join request* and the response to it. docs/formats/hello.md describes the
-//! layout.
+//! Encodes and decodes a node's *join request* and the response to it. docs/formats/hello.md
+//! describes the layout.
 
 use ottla_metadata::node::{NodeRecord, Seat};
 use ottla_metadata::{BrokerId, ImageVersion};
@@ -14,7 +14,8 @@ use super::hello::{Addresses, encoded_bytes, read_addresses, write_addresses};
 pub(super) enum JoinRequest {
     /// Asks for the id of the leader's cluster.
     Cluster,
-    /// Asks the leader to reserve a node id for a new node. The record holds the node's roles, rack and feature levels.
+    /// Asks the leader to reserve a node id for a new node. The record holds the node's roles, rack
+    /// and feature levels.
     Id(NodeRecord),
     /// Asks the leader to accept the sender as a member of the quorum.
     Membership(JoiningNode),
@@ -25,11 +26,12 @@ pub(super) enum JoinRequest {
 pub(super) struct JoiningNode {
     pub(super) node: BrokerId,
     pub(super) directory: Uuid,
-    /// The id of the quorum that the node's disk belongs to. It starts out as the cluster id, and a recovery, restore or import replaces
-    /// it.
+    /// The id of the quorum that the node's disk belongs to. It starts out as the cluster id, and a
+    /// recovery, restore or import replaces it.
     pub(super) quorum: Uuid,
     pub(super) address: String,
-    /// The node's roles, rack and feature levels. `record.seat`, which says whether the node should be a voter, is not transmitted.
+    /// The node's roles, rack and feature levels. `record.seat`, which says whether the node should
+    /// be a voter, is not transmitted.
     pub(super) record: NodeRecord,
 }
 
@@ -44,18 +46,20 @@ pub(super) struct JoinResponse {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// The leader grants the request, after a majority has confirmed its leadership. The value is the version of the leader's metadata.
+    /// The leader grants the request, after a majority has confirmed its leadership. The value is
+    /// the version of the leader's metadata.
     Granted(ImageVersion),
     /// The node id that the leader has reserved for the sender.
     Id(BrokerId),
-    /// The responding node is not the leader. The value is the leader's address, or empty if that is unknown.
+    /// The responding node is not the leader. The value is the leader's address, or empty if that
+    /// is unknown.
     Elsewhere(String),
     /// The node that asked to join must retry later. The value explains the reason to the operator.
     Wait(String),
     /// The leader refuses the joining node, because it was decommissioned.
     Decommissioned,
-    /// Another process is running with the joining node's node id. The value is a message for the operator. Older releases decode this as
-    /// `Wait`.
+    /// Another process is running with the joining node's node id. The value is a message for the
+    /// operator. Older releases decode this as `Wait`.
     Duplicate(String),
 }
 
@@ -119,7 +123,8 @@ fn read_node_record(reader: &mut Reader<'_>) -> Option<NodeRecord> {
 }
 
 impl JoinResponse {
-    /// The id of the responding node's quorum. It is the cluster id, unless a recovery, restore or import has given the quorum a new id.
+    /// The id of the responding node's quorum. It is the cluster id, unless a recovery, restore or
+    /// import has given the quorum a new id.
     pub(super) fn quorum_id(&self) -> Uuid {
         self.incarnation.unwrap_or(self.cluster)
     }

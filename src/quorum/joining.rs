@@ -1,10 +1,13 @@
-//! The joining node's side of joining a cluster. The node finds the quorum's leader and sends it a *join request*, which asks for
-//! membership, whenever the cluster's record of the node is missing or outdated.
+//! The joining node's side of joining a cluster. The node finds the quorum's leader and sends it a
+//! *join request*, which asks for membership, whenever the cluster's record of the node is missing
+//! or outdated.
 //!
-//! - A node starts its search only at addresses that the operator gave, and at stored addresses that `AddressRoster` allows it to call.
-//!   This keeps a node that runs on a copy of another cluster's disk from contacting that cluster.
-//! - A broker sends no join request while it receives Raft calls from the leader and the cluster's record is correct. A controller-only node
-//!   repeats its join request periodically, as a substitute for broker heartbeats.
+//! - A node starts its search only at addresses that the operator gave, and at stored addresses
+//!   that `AddressRoster` allows it to call. This keeps a node that runs on a copy of another
+//!   cluster's disk from contacting that cluster.
+//! - A broker sends no join request while it receives Raft calls from the leader and the cluster's
+//!   record is correct. A controller-only node repeats its join request periodically, as a
+//!   substitute for broker heartbeats.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,35 +31,40 @@ use super::membership::MembershipManager;
 use super::transport::{JoinTarget, Peers};
 use super::{ThrottledWarning, raft_member};
 
-/// The initial delay before a node repeats its request to join the quorum. The delay grows up to `CHECK_INTERVAL`.
+/// The initial delay before a node repeats its request to join the quorum. The delay grows up to
+/// `CHECK_INTERVAL`.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(50);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// If a member of the quorum gets no Raft call from the leader for this long, it searches for the leader. A node also logs a warning
-/// only once its requests to join have been failing for this long.
+/// If a member of the quorum gets no Raft call from the leader for this long, it searches for the
+/// leader. A node also logs a warning only once its requests to join have been failing for this
+/// long.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(2);
-/// A node that searches for the leader asks the voters first, and then up to this many randomly chosen observers.
+/// A node that searches for the leader asks the voters first, and then up to this many randomly
+/// chosen observers.
 const OBSERVERS_TO_ASK_FOR_LEADER: usize = 3;
 
 /// The leader's latest decision on this node's request for membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdmissionStatus {
     Pending,
-    /// The leader has admitted this node. The first value is the time at which this node sent its request. The second is the version of
-    /// the leader's metadata.
+    /// The leader has admitted this node. The first value is the time at which this node sent its
+    /// request. The second is the version of the leader's metadata.
     Granted(MonoMillis, ImageVersion),
     Decommissioned,
-    /// Another process is running with this node id. This process must exit. If it kept trying to join, it would take over the id as soon
-    /// as the other process restarted.
+    /// Another process is running with this node id. This process must exit. If it kept trying to
+    /// join, it would take over the id as soon as the other process restarted.
     Duplicate(String),
 }
 
-/// What a node needs to request membership in the quorum: its own roles and address, and the addresses to which it sends the request.
+/// What a node needs to request membership in the quorum: its own roles and address, and the
+/// addresses to which it sends the request.
 #[derive(Clone, Debug, Default)]
 pub struct JoinClient {
     pub(super) record: NodeRecord,
     /// The addresses of `--join`.
     pub(super) seeds: Vec<Peer>,
-    /// The address of this node's quorum listener. The node's own entry in `--peers`, if there is one, takes precedence.
+    /// The address of this node's quorum listener. The node's own entry in `--peers`, if there is
+    /// one, takes precedence.
     pub(super) address: Option<String>,
 }
 
@@ -95,8 +103,8 @@ impl JoinClient {
         }
     }
 
-    /// Whether any reachable node that is named in `--peers` or `--join` has this node's id among its members.
-    /// This is only a query, not a request to join.
+    /// Whether any reachable node that is named in `--peers` or `--join` has this node's id among
+    /// its members. This is only a query, not a request to join.
     pub async fn any_peer_lists_this_node(config: &NodeConfig, security: &ClientSecurity) -> bool {
         let connections = Peers::new(None, &[], security);
         let node = config.node_id;
@@ -112,8 +120,9 @@ impl JoinClient {
         false
     }
 
-    /// Sends the leader a request for membership whenever the cluster's information about this node is missing or outdated, or this node
-    /// stops hearing from the leader. A controller-only node also sends it periodically. Publishes the leader's decisions to `admission`.
+    /// Sends the leader a request for membership whenever the cluster's information about this node
+    /// is missing or outdated, or this node stops hearing from the leader. A controller-only node
+    /// also sends it periodically. Publishes the leader's decisions to `admission`.
     pub(super) async fn maintain_membership(
         self,
         manager: Arc<MembershipManager>,
@@ -174,17 +183,18 @@ impl JoinClient {
                         ..
                     }) => {
                         admission.send_replace(AdmissionStatus::Duplicate(reason));
-                        // The node is about to exit. Never return, because dropping `admission` would end `wait_until_admitted_to_quorum`
-                        // and let the startup continue.
+                        // The node is about to exit. Never return, because dropping `admission`
+                        // would end `wait_until_admitted_to_quorum` and let the startup continue.
                         return std::future::pending().await;
                     }
                     Ok(JoinResponse {
                         outcome: Outcome::Decommissioned,
                         ..
                     }) => {
-                        // This node was decommissioned. Sending that status on `admission` makes the process exit, so send it only if the
-                        // node knows some voters, which shows that it has been a member. A node with an empty disk knows none. It keeps
-                        // retrying, because the operator may soon recommission it.
+                        // This node was decommissioned. Sending that status on `admission` makes
+                        // the process exit, so send it only if the node knows some voters, which
+                        // shows that it has been a member. A node with an empty disk knows none. It
+                        // keeps retrying, because the operator may soon recommission it.
                         if !metrics.voters.is_empty() {
                             admission.send_replace(AdmissionStatus::Decommissioned);
                         }
@@ -200,7 +210,8 @@ impl JoinClient {
                     Err(reason) => failure = Some(reason),
                 }
             }
-            // For a broker that is listed in --peers, log only refusals. Another task already warns about unreachable voters.
+            // For a broker that is listed in --peers, log only refusals. Another task already warns
+            // about unreachable voters.
             let failure = failure
                 .map(|it| (matches!(it, JoinFailure::Refused(_)) || !is_listed).then_some(it));
             if is_known && failure.is_none() {
@@ -212,7 +223,8 @@ impl JoinClient {
         }
     }
 
-    /// Describes this node for a membership request. Returns `None` if the node's quorum address or cluster id is unknown.
+    /// Describes this node for a membership request. Returns `None` if the node's quorum address or
+    /// cluster id is unknown.
     async fn describe_this_node(
         &self,
         manager: &MembershipManager,
@@ -224,8 +236,8 @@ impl JoinClient {
             .own_address()
             .is_none_or(|own| !roster.is_configured_peer_address(&own));
         if roster.own_address().is_none() || (is_unlisted && own_member_entry(metrics).is_none()) {
-            // Find out whether one of the `--peers` addresses is this node's own. The entries may lack node ids, so ask each address who it
-            // is.
+            // Find out whether one of the `--peers` addresses is this node's own. The entries may
+            // lack node ids, so ask each address who it is.
             manager.peer_poller.request_hellos().await;
         }
         if roster.own_address().is_none() {
@@ -254,7 +266,8 @@ impl JoinClient {
         })
     }
 
-    /// Lists the nodes to which this node can send its membership request, starting with the most likely leader.
+    /// Lists the nodes to which this node can send its membership request, starting with the most
+    /// likely leader.
     fn join_request_targets(
         &self,
         manager: &MembershipManager,
@@ -298,14 +311,16 @@ fn own_member_entry(metrics: &Metrics) -> Option<&ottla_raft::Member> {
         .or_else(|| metrics.observers.get(&metrics.node))
 }
 
-/// Whether the local Raft membership and the local metadata already match `joining_node`, which is this node's description of itself.
+/// Whether the local Raft membership and the local metadata already match `joining_node`, which is
+/// this node's description of itself.
 fn is_own_membership_up_to_date(
     manager: &MembershipManager,
     metrics: &Metrics,
     joining_node: &JoiningNode,
 ) -> bool {
     let wanted = raft_member(joining_node.directory, joining_node.address.clone());
-    // For a node that is listed in --peers, the address need not match, because the leader's --peers may use another host name for it.
+    // For a node that is listed in --peers, the address need not match, because the leader's
+    // --peers may use another host name for it.
     let is_member = own_member_entry(metrics).is_some_and(|own| {
         *own == wanted || (own.directory == wanted.directory && !joining_node.record.has_joined)
     });
@@ -315,13 +330,16 @@ fn is_own_membership_up_to_date(
 /// The reason why a request to join the quorum has not succeeded.
 #[derive(Debug)]
 enum JoinFailure {
-    /// No leader was reached, or the leader sends no metadata to this node. The text explains which.
+    /// No leader was reached, or the leader sends no metadata to this node. The text explains
+    /// which.
     Unanswered(String),
-    /// A node refused the request, told this node to wait, or belongs to another quorum. The text explains that to the operator.
+    /// A node refused the request, told this node to wait, or belongs to another quorum. The text
+    /// explains that to the operator.
     Refused(String),
 }
 
-/// The backoff between attempts to join the quorum. It logs the cause once the attempts have been failing for `LEADER_SILENCE_MAX`.
+/// The backoff between attempts to join the quorum. It logs the cause once the attempts have been
+/// failing for `LEADER_SILENCE_MAX`.
 #[derive(Default)]
 struct JoinBackoff {
     failing_since: Option<Instant>,
@@ -345,8 +363,8 @@ impl JoinBackoff {
     }
 }
 
-/// Sends `request` to `seeds` repeatedly, until a leader decides on it. If `me` is given, only responses from the quorum that `me`
-/// belongs to are accepted.
+/// Sends `request` to `seeds` repeatedly, until a leader decides on it. If `me` is given, only
+/// responses from the quorum that `me` belongs to are accepted.
 pub(super) async fn await_join_decision(
     connections: &Peers,
     seeds: &[Peer],
@@ -363,7 +381,8 @@ pub(super) async fn await_join_decision(
     }
 }
 
-/// Sends the request to one target after another, until a response is neither an error nor a redirect. Follows one redirect per target.
+/// Sends the request to one target after another, until a response is neither an error nor a
+/// redirect. Follows one redirect per target.
 async fn send_join_request_to_targets(
     connections: &Peers,
     targets: Vec<JoinTarget>,
@@ -380,8 +399,9 @@ async fn send_join_request_to_targets(
             ..
         }) = &response
         {
-            // Store the voters' addresses even if there is no leader, so that this node lists them in its `Hello` responses. A candidate
-            // that is not listed there may conclude that this node belongs to a copy of the cluster, and would not ask for its vote.
+            // Store the voters' addresses even if there is no leader, so that this node lists them
+            // in its `Hello` responses. A candidate that is not listed there may conclude that this
+            // node belongs to a copy of the cluster, and would not ask for its vote.
             connections.roster().set_reported_voters(voters.clone());
             if !leader.is_empty() {
                 response = send_join_request_to_target(
@@ -461,7 +481,8 @@ async fn send_join_request_to_target(
     }
 }
 
-/// Formats the error message for a node at `address` that has this cluster's id, but stems from a different recovery, restore or import.
+/// Formats the error message for a node at `address` that has this cluster's id, but stems from a
+/// different recovery, restore or import.
 pub(super) fn incarnation_mismatch_message(address: &str) -> String {
     format!(
         "the node at {address} belongs to another incarnation of this cluster, because the quorum was recovered, and the two refuse \

@@ -1,8 +1,9 @@
-//! Finds the quorum members whose addresses have changed, so that a restored copy of a cluster does not use the original's brokers.
+//! Finds the quorum members whose addresses have changed, so that a restored copy of a cluster does
+//! not use the original's brokers.
 //!
-//! The metadata in a backup lists the original cluster's brokers as active, and they may still be serving. A node that starts at a new
-//! quorum address may belong to a restored copy. That node therefore treats the broker registration of any other member with a new
-//! address as outdated.
+//! The metadata in a backup lists the original cluster's brokers as active, and they may still be
+//! serving. A node that starts at a new quorum address may belong to a restored copy. That node
+//! therefore treats the broker registration of any other member with a new address as outdated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +14,9 @@ use super::hello::Hello;
 use super::transport::Peers;
 use super::{PeerPoller, node_id};
 
-/// The other members that seem to have moved, because their address in the quorum's log is not in `--peers`. They are collected only
-/// if this node has moved too, which suggests that it belongs to a restored copy of the cluster.
+/// The other members that seem to have moved, because their address in the quorum's log is not in
+/// `--peers`. They are collected only if this node has moved too, which suggests that it belongs to
+/// a restored copy of the cluster.
 #[derive(Clone, Debug)]
 pub struct MembersWithNewAddress {
     stored: BTreeMap<NodeId, String>,
@@ -24,8 +26,9 @@ pub struct MembersWithNewAddress {
 }
 
 impl MembersWithNewAddress {
-    /// Finds the other members whose addresses in the newly opened quorum log are not in `--peers`. The result is empty unless this node's
-    /// own address has changed too. `address` is used as this node's address if `--peers` does not give one.
+    /// Finds the other members whose addresses in the newly opened quorum log are not in `--peers`.
+    /// The result is empty unless this node's own address has changed too. `address` is used as
+    /// this node's address if `--peers` does not give one.
     pub(super) fn find(raft: &Raft, peer_poller: &PeerPoller, address: Option<&str>) -> Self {
         let metrics = raft.metrics();
         let roster = peer_poller.connections.roster();
@@ -50,8 +53,9 @@ impl MembersWithNewAddress {
         }
     }
 
-    /// Returns the ids of the members whose addresses have changed. A member is left out if it answers with the same `Hello` at its old and
-    /// its new address, because the two addresses are then just two names for the same node.
+    /// Returns the ids of the members whose addresses have changed. A member is left out if it
+    /// answers with the same `Hello` at its old and its new address, because the two addresses are
+    /// then just two names for the same node.
     pub async fn confirm_by_probing(self) -> BTreeSet<NodeId> {
         let mut nodes = BTreeSet::new();
         for (node, stored) in &self.stored {

@@ -1,11 +1,16 @@
-//! Connects a node to the metadata quorum. The crate in `raft/` provides consensus and its guarantees (invariants Q1 to Q4). This crate
-//! finds or creates the quorum at startup, and provides its listener and connections.
+//! Connects a node to the metadata quorum. The crate in `raft/` provides consensus and its
+//! guarantees (invariants Q1 to Q4). This crate finds or creates the quorum at startup, and
+//! provides its listener and connections.
 //!
-//! A recovery, restore or import starts a new *incarnation* of the cluster. Nodes of different incarnations refuse each other's Raft calls.
+//! A recovery, restore or import starts a new *incarnation* of the cluster. Nodes of different
+//! incarnations refuse each other's Raft calls.
 //!
-//! - The listener starts before the quorum does, because the nodes of a new cluster find each other through it.
-//! - The leader updates the membership when disks are replaced, nodes apply to join, or an operator changes the voters.
-//! - The cluster id is stored on disk before the quorum's log is written, so a log is never opened for the wrong cluster.
+//! - The listener starts before the quorum does, because the nodes of a new cluster find each other
+//!   through it.
+//! - The leader updates the membership when disks are replaced, nodes apply to join, or an operator
+//!   changes the voters.
+//! - The cluster id is stored on disk before the quorum's log is written, so a log is never opened
+//!   for the wrong cluster.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
@@ -68,23 +73,27 @@ pub use transport::{
 
 /// The interval at which a starting node polls its peers.
 const PEER_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long a node with `--peers` and an empty disk waits before it creates a new cluster. If the cluster already exists, this gives its
-/// running members time to call the node. Such a call keeps the node from creating a second cluster.
+/// How long a node with `--peers` and an empty disk waits before it creates a new cluster. If the
+/// cluster already exists, this gives its running members time to call the node. Such a call keeps
+/// the node from creating a second cluster.
 const CLUSTER_CREATION_DELAY: Duration = Duration::from_millis(600);
 /// How often a node that is waiting for its quorum repeats the warning about that wait.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a shutdown waits for the calls in flight on the quorum listener.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
-/// The maximum frame size on the quorum listener. It fits a forwarded client request of the default maximum size (100 MiB), plus the
-/// forwarding header. Raft's appends and snapshot chunks are smaller.
+/// The maximum frame size on the quorum listener. It fits a forwarded client request of the default
+/// maximum size (100 MiB), plus the forwarding header. Raft's appends and snapshot chunks are
+/// smaller.
 const FRAME_BYTES_MAX: u32 = (100 << 20) + (1 << 20);
-/// The frame size that a plaintext listener reads if a client starts a TLS handshake by mistake (the low bytes vary).
-/// `FRAME_BYTES_MAX` must be smaller, so that the listener refuses the connection instead of waiting for that many bytes.
+/// The frame size that a plaintext listener reads if a client starts a TLS handshake by mistake
+/// (the low bytes vary). `FRAME_BYTES_MAX` must be smaller, so that the listener refuses the
+/// connection instead of waiting for that many bytes.
 const TLS_HELLO_AS_FRAME_SIZE: u32 = 0x1603_0000;
 const _: () = assert!(FRAME_BYTES_MAX < TLS_HELLO_AS_FRAME_SIZE);
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
-/// The timeouts of the quorum listener, and a separate memory budget for small calls such as votes and heartbeats. Without that budget,
-/// snapshots and forwarded requests could use up the memory and delay an election.
+/// The timeouts of the quorum listener, and a separate memory budget for small calls such as votes
+/// and heartbeats. Without that budget, snapshots and forwarded requests could use up the memory
+/// and delay an election.
 const LISTENER_LIMITS: Guard = Guard {
     frame_within: Duration::from_secs(10),
     small_in_flight_bytes: Some(IN_FLIGHT_BYTES_MAX),
@@ -105,7 +114,8 @@ pub trait ClusterIdentity: Send + Sync {
     /// The disk belongs to another cluster, or the write failed.
     fn bind(&self, cluster: Uuid) -> Result<(), Box<dyn Error + Send + Sync>>;
 
-    /// Returns where this node's copy of the quorum's log should be, according to the data directories.
+    /// Returns where this node's copy of the quorum's log should be, according to the data
+    /// directories.
     fn quorum_log(&self) -> QuorumLog;
 
     /// Durably records that this disk holds the quorum's log.
@@ -114,13 +124,15 @@ pub trait ClusterIdentity: Send + Sync {
     /// The write failed.
     fn note_quorum_log(&self) -> Result<(), Box<dyn Error + Send + Sync>>;
 
-    /// The voter id that [`ClusterIdentity::replace_voter`] stored after this node lost its Raft log. `None` if there is no such id, in
-    /// which case the quorum identifies the node by its directory id.
+    /// The voter id that [`ClusterIdentity::replace_voter`] stored after this node lost its Raft
+    /// log. `None` if there is no such id, in which case the quorum identifies the node by its
+    /// directory id.
     fn voter(&self) -> Option<Uuid> {
         None
     }
 
-    /// Creates and durably stores a new voter id. A node that has lost its Raft log must not vote under its old id.
+    /// Creates and durably stores a new voter id. A node that has lost its Raft log must not vote
+    /// under its old id.
     ///
     /// # Errors
     /// The write failed.
@@ -128,14 +140,14 @@ pub trait ClusterIdentity: Send + Sync {
         Err("the quorum's log is damaged, and this disk cannot store a new voter id".into())
     }
 
-    /// The cluster's incarnation id. A new one is generated by each quorum recovery, restore from a backup, or import. `None` if none of
-    /// these has happened.
+    /// The cluster's incarnation id. A new one is generated by each quorum recovery, restore from a
+    /// backup, or import. `None` if none of these has happened.
     fn incarnation(&self) -> Option<Uuid> {
         None
     }
 
-    /// Durably stores the cluster's incarnation id, which changes with each recovery, restore or import of the cluster. Storing the
-    /// same id again is allowed.
+    /// Durably stores the cluster's incarnation id, which changes with each recovery, restore or
+    /// import of the cluster. Storing the same id again is allowed.
     ///
     /// # Errors
     /// The write failed.
@@ -143,7 +155,8 @@ pub trait ClusterIdentity: Send + Sync {
         Err("the cluster was recovered, and this disk cannot store its incarnation".into())
     }
 
-    /// Stores this node's quorum address for a later start without `--peers`. Pass `None` if the node is the quorum's only member.
+    /// Stores this node's quorum address for a later start without `--peers`. Pass `None` if the
+    /// node is the quorum's only member.
     ///
     /// # Errors
     /// The write failed.
@@ -157,11 +170,11 @@ pub trait ClusterIdentity: Send + Sync {
 pub enum QuorumLog {
     /// The data directories show no sign that this node has ever had a copy of the quorum's log.
     None,
-    /// The quorum's log is expected in the current metadata directory. If it is not there, the node has lost its votes and committed
-    /// entries.
+    /// The quorum's log is expected in the current metadata directory. If it is not there, the node
+    /// has lost its votes and committed entries.
     Here,
-    /// The node has had a copy of the log, but not in the current metadata directory. The directory that held the copy is gone, or is
-    /// no longer the metadata directory.
+    /// The node has had a copy of the log, but not in the current metadata directory. The directory
+    /// that held the copy is gone, or is no longer the metadata directory.
     Elsewhere,
 }
 
@@ -179,7 +192,8 @@ pub struct QuorumConfig {
     pub disk: Arc<dyn ottla_raft::fs::Fs>,
     /// The storage for the cluster id and the node's identity.
     pub identity: Arc<dyn ClusterIdentity>,
-    /// Returns the nodes that must give up their vote or leave the quorum, according to this node's current metadata.
+    /// Returns the nodes that must give up their vote or leave the quorum, according to this node's
+    /// current metadata.
     pub leaving: WhoLeaves,
     /// The security policy for incoming connections on the quorum listener.
     pub policy: Arc<Policy>,
@@ -196,14 +210,15 @@ pub enum QuorumError {
     /// The quorum listener failed to start.
     #[error("cannot start the quorum listener: {0}")]
     Listen(#[from] ottla_net::StartError),
-    /// The node's identity could not be stored: the disk belongs to another cluster, or a write failed.
+    /// The node's identity could not be stored: the disk belongs to another cluster, or a write
+    /// failed.
     #[error("{0}")]
     Bind(#[source] Box<dyn Error + Send + Sync>),
     /// The Raft node failed to start.
     #[error("cannot start the metadata quorum: {0}")]
     Start(#[from] ottla_raft::StartError),
-    /// The quorum's log is missing, but the disk still identifies this node as a voter. If the node started with an empty log, it could
-    /// contradict its earlier votes and acknowledgements.
+    /// The quorum's log is missing, but the disk still identifies this node as a voter. If the node
+    /// started with an empty log, it could contradict its earlier votes and acknowledgements.
     #[error(
         "{dir} held this node's part of the quorum's log, which is gone, and with it the topics' names and settings: run \
          `ottla quorum recover` with this node's flags, after restoring a backup of it if you have one. A node copies it from \
@@ -213,7 +228,8 @@ pub enum QuorumError {
         /// The directory that held the log.
         dir: PathBuf,
     },
-    /// The log or the snapshot is damaged, and there are too few other nodes to copy the metadata from.
+    /// The log or the snapshot is damaged, and there are too few other nodes to copy the metadata
+    /// from.
     #[error(
         "{damage}. Changes to topics, settings and users that were stored there are lost; the partitions' records are not \
          affected. Run `ottla quorum recover --dry-run` with this node's flags to see what can be saved from {dir}, or \
@@ -242,7 +258,8 @@ pub enum QuorumError {
         /// The quorum's directory.
         dir: PathBuf,
     },
-    /// A node without peers has partition data, but lacks the quorum's log, which maps that data to topics.
+    /// A node without peers has partition data, but lacks the quorum's log, which maps that data to
+    /// topics.
     #[error(
         "{dir} is new, and the other data directories belong to a cluster whose quorum's log is not there: list the \
          --data directories in their original order, or set metadata.log.dir to the directory that holds the log"
@@ -282,7 +299,8 @@ pub struct QuorumMember {
     pub raft: Raft,
     /// The cluster's id.
     pub cluster: Uuid,
-    /// The quorum listener also receives broker-to-broker calls. The node uses this handle to register the handler for those calls.
+    /// The quorum listener also receives broker-to-broker calls. The node uses this handle to
+    /// register the handler for those calls.
     pub door: BrokerDoor,
     server: Option<Server>,
     handles: MemberHandles,
@@ -294,7 +312,8 @@ pub struct QuorumMember {
 pub struct MemberHandles {
     /// The members whose stored addresses are no longer in `--peers`.
     pub left_behind: MembersWithNewAddress,
-    /// The id that all members of this quorum share: at first the cluster id, and a new id after each recovery, restore or import.
+    /// The id that all members of this quorum share: at first the cluster id, and a new id after
+    /// each recovery, restore or import.
     pub quorum: Uuid,
     pub handle: QuorumHandle,
     pub admission: watch::Receiver<AdmissionStatus>,
@@ -307,11 +326,13 @@ impl MemberHandles {
 }
 
 impl QuorumMember {
-    /// Finds the quorum that this node belongs to, or creates one. Returns as soon as the cluster is known, which may be before it has a
-    /// leader. Must be called within a runtime that lives as long as the node.
+    /// Finds the quorum that this node belongs to, or creates one. Returns as soon as the cluster
+    /// is known, which may be before it has a leader. Must be called within a runtime that lives as
+    /// long as the node.
     ///
     /// # Errors
-    /// See [`QuorumError`]. Unreachable or misconfigured peers cause no error: the node logs the problem and waits.
+    /// See [`QuorumError`]. Unreachable or misconfigured peers cause no error: the node logs the
+    /// problem and waits.
     pub async fn start(
         config: QuorumConfig,
         listener: Option<Listener>,
@@ -327,7 +348,8 @@ impl QuorumMember {
         .await
     }
 
-    /// Stops this node's Raft member and the quorum listener. The Raft log is durable when this returns.
+    /// Stops this node's Raft member and the quorum listener. The Raft log is durable when this
+    /// returns.
     pub async fn stop(self) {
         self.tasks.iter().for_each(JoinHandle::abort);
         self.raft.shutdown().await;
@@ -342,7 +364,8 @@ impl QuorumMember {
     }
 }
 
-/// Like [`QuorumMember::start`], but the node can also ask to join an existing cluster (`join_client`) and admit other nodes (`registry`).
+/// Like [`QuorumMember::start`], but the node can also ask to join an existing cluster
+/// (`join_client`) and admit other nodes (`registry`).
 ///
 /// # Errors
 /// See [`QuorumError`].
@@ -364,8 +387,8 @@ pub async fn start_with_join_support(
         node: config.node,
         directory: config.identity.voter().unwrap_or(config.directory),
         cluster: config.identity.cluster(),
-        // `Elsewhere` means that this node once had a Raft log in another directory. So the cluster already has a quorum, which must
-        // not be initialized again.
+        // `Elsewhere` means that this node once had a Raft log in another directory. So the cluster
+        // already has a quorum, which must not be initialized again.
         is_initialized: config.identity.quorum_log() == QuorumLog::Elsewhere,
         peers: PeersDigest::of(&config.peers),
     };
@@ -444,7 +467,8 @@ pub async fn start_with_join_support(
     })
 }
 
-/// Polls the nodes of `--peers` by exchanging `Hello` messages, in which each node reports its id, its disk and its cluster.
+/// Polls the nodes of `--peers` by exchanging `Hello` messages, in which each node reports its id,
+/// its disk and its cluster.
 struct PeerPoller {
     peers: Vec<Peer>,
     connections: Peers,
@@ -452,8 +476,9 @@ struct PeerPoller {
 }
 
 impl PeerPoller {
-    /// Requests a `Hello` from all peers concurrently. A peer that is listed with this node's id is not called: the local `Hello` is used.
-    /// If an entry of `--peers` gives only an address, this also records the id of the node that answered there.
+    /// Requests a `Hello` from all peers concurrently. A peer that is listed with this node's id is
+    /// not called: the local `Hello` is used. If an entry of `--peers` gives only an address, this
+    /// also records the id of the node that answered there.
     async fn request_hellos(&self) -> Vec<PeerResponse> {
         let me = self.listener_state.hello();
         let mut calls = tokio::task::JoinSet::new();
@@ -542,8 +567,9 @@ impl QuorumStartup {
                     warning.warn(reason.to_string());
                     tokio::time::sleep(PEER_POLL_INTERVAL).await;
                 }
-                // A peer reports an incarnation id, which a cluster has only after a quorum recovery, a restore or an import. The peer's id
-                // may be outdated if the peer missed a later recovery, so `join` asks the quorum's leader for the current one.
+                // A peer reports an incarnation id, which a cluster has only after a quorum
+                // recovery, a restore or an import. The peer's id may be outdated if the peer
+                // missed a later recovery, so `join` asks the quorum's leader for the current one.
                 BootstrapStep::Join { .. }
                     if responses
                         .iter()
@@ -571,7 +597,8 @@ impl QuorumStartup {
         }
     }
 
-    /// Requests a `Hello` from all peers, and decides from the responses whether this node waits, joins a cluster or creates a cluster.
+    /// Requests a `Hello` from all peers, and decides from the responses whether this node waits,
+    /// joins a cluster or creates a cluster.
     async fn next_bootstrap_step(&self) -> (Vec<PeerResponse>, BootstrapStep) {
         let responses = self.peer_poller.request_hellos().await;
         if let Some(peers) = bootstrap::fill_in_peer_ids(&responses) {
@@ -594,7 +621,8 @@ impl QuorumStartup {
         (responses, self.postpone_if_ambiguous(step).await)
     }
 
-    /// Whether this node is configured to run alone: it has no `--join`, and `--peers` has at most one entry.
+    /// Whether this node is configured to run alone: it has no `--join`, and `--peers` has at most
+    /// one entry.
     fn is_standalone(&self) -> bool {
         self.seeds.is_empty() && self.peer_poller.peers.len() < 2
     }
@@ -607,8 +635,8 @@ impl QuorumStartup {
             .await;
     }
 
-    /// Asks the nodes in `seeds` for the quorum's leader, and retries until the leader is found. Then stores that leader's cluster id on
-    /// disk and starts the Raft node.
+    /// Asks the nodes in `seeds` for the quorum's leader, and retries until the leader is found.
+    /// Then stores that leader's cluster id on disk and starts the Raft node.
     async fn join(
         &mut self,
         seeds: &[Peer],
@@ -632,8 +660,8 @@ impl QuorumStartup {
             .await
     }
 
-    /// Returns `step`, but turns `Initialize` into `Wait` if a peer without a configured id has a host name with several addresses. A
-    /// different machine could answer each call to such a peer.
+    /// Returns `step`, but turns `Initialize` into `Wait` if a peer without a configured id has a
+    /// host name with several addresses. A different machine could answer each call to such a peer.
     async fn postpone_if_ambiguous(&self, step: BootstrapStep) -> BootstrapStep {
         if matches!(step, BootstrapStep::Initialize { .. }) {
             for peer in self
@@ -650,7 +678,8 @@ impl QuorumStartup {
         step
     }
 
-    /// Stores the cluster id on disk and starts the Raft node. If the Raft node is already running, only returns its handle.
+    /// Stores the cluster id on disk and starts the Raft node. If the Raft node is already running,
+    /// only returns its handle.
     async fn start_raft(
         &mut self,
         cluster: Uuid,
@@ -684,16 +713,17 @@ impl QuorumStartup {
             machine,
         )
         .await?;
-        // Durably note that this disk holds a Raft log, before answering any Raft call. If the log is missing at a later start, the
-        // note shows that the node may have lost votes or entries.
+        // Durably note that this disk holds a Raft log, before answering any Raft call. If the log
+        // is missing at a later start, the note shows that the node may have lost votes or entries.
         self.config
             .identity
             .note_quorum_log()
             .map_err(QuorumError::Bind)?;
         self.listener_state.set_cluster(cluster, incarnation);
         if self.config.identity.voter().is_some() {
-            // A node stores a voter id only after it has lost its quorum log, so the quorum must already exist. Tell the peers so.
-            // Otherwise they could create the cluster a second time if all nodes have lost their logs.
+            // A node stores a voter id only after it has lost its quorum log, so the quorum must
+            // already exist. Tell the peers so. Otherwise they could create the cluster a second
+            // time if all nodes have lost their logs.
             self.listener_state.set_initialized();
         }
         self.peer_poller
@@ -706,7 +736,8 @@ impl QuorumStartup {
     }
 }
 
-/// Whether the peer's name resolves to several IPv4 or several IPv6 addresses, as the name of a load-balanced service does.
+/// Whether the peer's name resolves to several IPv4 or several IPv6 addresses, as the name of a
+/// load-balanced service does.
 async fn has_several_addresses(peer: &Peer) -> bool {
     let Ok(found) = tokio::net::lookup_host((peer.host.as_str(), peer.port)).await else {
         return false;
@@ -770,8 +801,8 @@ fn listener_config(policy: Arc<Policy>) -> ListenerConfig {
     ListenerConfig {
         policy,
         core_count: 1,
-        // Set no fixed limit on connections, because leaked connections could reach it and lock other nodes out. The number of available
-        // file descriptors still limits them.
+        // Set no fixed limit on connections, because leaked connections could reach it and lock
+        // other nodes out. The number of available file descriptors still limits them.
         quota: Arc::new(ConnectionQuota::new(usize::MAX, usize::MAX)),
         in_flight_bytes: IN_FLIGHT_BYTES_MAX,
         connection: ConnectionLimits {

@@ -1,17 +1,19 @@
-//! The quorum listener. It serves ottla's private calls between nodes, and the Kafka requests of admin tools (KIP-919).
+//! The quorum listener. It serves ottla's private calls between nodes, and the Kafka requests of
+//! admin tools (KIP-919).
 //!
-//! - A private call requires a principal that the security policy accepts as a node. Kafka requests go to the broker's handlers, which
-//!   apply the ACLs.
-//! - Until this node has found its cluster, it answers only `Hello`. A Raft call gets an empty response, which no caller mistakes for a
-//!   vote or an acknowledgement.
+//! - A private call requires a principal that the security policy accepts as a node. Kafka requests
+//!   go to the broker's handlers, which apply the ACLs.
+//! - Until this node has found its cluster, it answers only `Hello`. A Raft call gets an empty
+//!   response, which no caller mistakes for a vote or an acknowledgement.
 //! - The Raft layer checks the identities in a call before the call has any effect.
-//! - Calls from brokers go to a service that the node installs later in its startup. Each connection has its own handler, which is dropped
-//!   when the connection closes.
+//! - Calls from brokers go to a service that the node installs later in its startup. Each
+//!   connection has its own handler, which is dropped when the connection closes.
 //!
-//! The answer to `Hello` says whether this node belongs to a quorum. A restarting node must not deny that, or a peer with a wiped disk
-//! could create the cluster a second time. Therefore:
+//! The answer to `Hello` says whether this node belongs to a quorum. A restarting node must not
+//! deny that, or a peer with a wiped disk could create the cluster a second time. Therefore:
 //!
-//! - A node whose disk has a cluster id does not answer `Hello` until its Raft log is open, except right after an import or restore.
+//! - A node whose disk has a cluster id does not answer `Hello` until its Raft log is open, except
+//!   right after an import or restore.
 //! - A node still reports its quorum after Raft has stopped.
 
 use std::cell::OnceCell;
@@ -41,8 +43,8 @@ use super::hello::{Hello, PeersDigest};
 use super::membership::MembershipManager;
 use super::roster::AddressRoster;
 
-/// After a call from a member of an existing cluster, a node with an empty disk creates no new cluster for this long. A running member
-/// calls again well within this time.
+/// After a call from a member of an existing cluster, a node with an empty disk creates no new
+/// cluster for this long. A running member calls again well within this time.
 const BOOTSTRAP_DELAY_AFTER_MEMBER_CALL: Duration = Duration::from_secs(5);
 
 /// A future that resolves to the body of a response. It runs on the listener's thread.
@@ -50,20 +52,24 @@ pub type CallAnswer = Pin<Box<dyn Future<Output = Vec<u8>>>>;
 
 /// The service that answers calls from brokers.
 pub trait ServeBrokers: Send + Sync {
-    /// Creates the handler for one connection, on the listener's thread. The handler is dropped when the connection closes.
+    /// Creates the handler for one connection, on the listener's thread. The handler is dropped
+    /// when the connection closes.
     fn connected(&self, core: &Rc<Core>) -> Box<dyn BrokerConnection>;
 
-    /// Answers a periodic health check from another node, which arrives as the body of a `Hello` call. Returns `None` for any other body.
+    /// Answers a periodic health check from another node, which arrives as the body of a `Hello`
+    /// call. Returns `None` for any other body.
     fn checkup(&self, _body: &[u8]) -> Option<Vec<u8>> {
         None
     }
 
-    /// Answers a health check, like `checkup`, for a caller that has authenticated as a node. `_source` is the caller's address.
+    /// Answers a health check, like `checkup`, for a caller that has authenticated as a node.
+    /// `_source` is the caller's address.
     fn authenticated_checkup(&self, body: &[u8], _source: IpAddr) -> Option<Vec<u8>> {
         self.checkup(body)
     }
 
-    /// Creates the dispatcher for the Kafka requests of one connection. Returning `None` closes the connection.
+    /// Creates the dispatcher for the Kafka requests of one connection. Returning `None` closes the
+    /// connection.
     fn client(&self, _: &Rc<Core>, _: SocketAddr, _principal: Arc<str>) -> Option<Dispatcher> {
         None
     }
@@ -80,11 +86,13 @@ pub trait BrokerConnection {
     /// Answers a query for the lag of consumer groups.
     fn backlog(&self, body: BytesMut) -> CallAnswer;
 
-    /// Answers a request that another node relays to this broker, for example on behalf of a user of that node's web console.
+    /// Answers a request that another node relays to this broker, for example on behalf of a user
+    /// of that node's web console.
     fn relay(&self, body: BytesMut) -> CallAnswer;
 }
 
-/// The state that all connections of the listener share. It is filled in step by step during startup.
+/// The state that all connections of the listener share. It is filled in step by step during
+/// startup.
 #[derive(Clone)]
 pub(super) struct ListenerState(Arc<Inner>);
 
@@ -99,12 +107,14 @@ impl std::fmt::Debug for BrokerDoor {
 }
 
 impl BrokerDoor {
-    /// Installs the service that answers calls from brokers. Does nothing if a service is already installed.
+    /// Installs the service that answers calls from brokers. Does nothing if a service is already
+    /// installed.
     pub fn serve(&self, brokers: Arc<dyn ServeBrokers>) {
         self.0.lock_broker_service().get_or_insert(brokers);
     }
 
-    /// Drops the installed service at shutdown. The service and the quorum refer to each other, so otherwise neither would be freed.
+    /// Drops the installed service at shutdown. The service and the quorum refer to each other, so
+    /// otherwise neither would be freed.
     pub(super) fn drop_service(&self) {
         self.0.lock_broker_service().take();
     }
@@ -115,10 +125,11 @@ struct Inner {
     roster: AddressRoster,
     manager: OnceLock<Weak<MembershipManager>>,
     raft: OnceLock<Raft>,
-    /// Set once `Raft::is_initialized` has returned true, or has failed because Raft has stopped. Raft need not be asked again after that.
+    /// Set once `Raft::is_initialized` has returned true, or has failed because Raft has stopped.
+    /// Raft need not be asked again after that.
     has_quorum: AtomicBool,
-    /// Set at the first start after an import or restore. The disk then has a cluster id, but has never taken part in that cluster's
-    /// quorum.
+    /// Set at the first start after an import or restore. The disk then has a cluster id, but has
+    /// never taken part in that cluster's quorum.
     is_newly_imported: AtomicBool,
     last_member_call: Mutex<Option<(BrokerId, IpAddr, Instant)>>,
     brokers: Mutex<Option<Arc<dyn ServeBrokers>>>,
@@ -148,8 +159,9 @@ impl ListenerState {
         self.0.last_member_call.lock()
     }
 
-    /// Returns the id and IP address of a member of an existing cluster that has called this node recently. Returns `None` if there was no
-    /// such call, or if this node already belongs to a cluster.
+    /// Returns the id and IP address of a member of an existing cluster that has called this node
+    /// recently. Returns `None` if there was no such call, or if this node already belongs to a
+    /// cluster.
     pub(super) fn member_that_called_recently(&self) -> Option<(BrokerId, IpAddr)> {
         let (node, address, at) = (*self.lock_last_member_call())?;
         (self.hello().cluster.is_none() && at.elapsed() < BOOTSTRAP_DELAY_AFTER_MEMBER_CALL)
@@ -160,15 +172,15 @@ impl ListenerState {
         *self.0.hello.lock()
     }
 
-    /// Sets the two ids that this node reports in its `Hello`: the cluster id, and the id that the cluster got at its last recovery,
-    /// restore or import (`incarnation`).
+    /// Sets the two ids that this node reports in its `Hello`: the cluster id, and the id that the
+    /// cluster got at its last recovery, restore or import (`incarnation`).
     pub(super) fn set_cluster(&self, cluster: Uuid, incarnation: Option<Uuid>) {
         let mut hello = self.0.hello.lock();
         (hello.cluster, hello.incarnation) = (Some(cluster), incarnation);
     }
 
-    /// Sets the directory id that this node announces in its `Hello`. After discarding a damaged quorum log, a node announces its new voter
-    /// id in this field instead.
+    /// Sets the directory id that this node announces in its `Hello`. After discarding a damaged
+    /// quorum log, a node announces its new voter id in this field instead.
     pub(super) fn set_directory_id(&self, directory: Uuid) {
         let mut hello = self.0.hello.lock();
         hello.directory = directory;
@@ -180,19 +192,21 @@ impl ListenerState {
         hello.is_initialized = true;
     }
 
-    /// Marks the node as newly imported or restored. Such a node answers `Hello` even before its Raft log is open.
+    /// Marks the node as newly imported or restored. Such a node answers `Hello` even before its
+    /// Raft log is open.
     pub(super) fn set_newly_imported(&self) {
         self.0.is_newly_imported.store(true, Ordering::Relaxed);
     }
 
-    /// Sets the checksum of `--peers` that this node reports in its `Hello`. The checksum changes when the node learns the ids of peers
-    /// that were listed only by address.
+    /// Sets the checksum of `--peers` that this node reports in its `Hello`. The checksum changes
+    /// when the node learns the ids of peers that were listed only by address.
     pub(super) fn set_peers_digest(&self, peers: PeersDigest) {
         let mut hello = self.0.hello.lock();
         hello.peers = peers;
     }
 
-    /// Starts answering other nodes' requests to join the quorum. `manager` decides whether to grant them.
+    /// Starts answering other nodes' requests to join the quorum. `manager` decides whether to
+    /// grant them.
     pub(super) fn set_membership_manager(&self, manager: &Arc<MembershipManager>) {
         let _ = self.0.manager.set(Arc::downgrade(manager));
     }
@@ -204,8 +218,8 @@ impl ListenerState {
 }
 
 impl ListenerState {
-    /// Whether the Raft node is initialized. Also true if Raft has stopped. A positive result is cached, so that the leader's periodic
-    /// `Hello` calls do not wake the quorum's thread.
+    /// Whether the Raft node is initialized. Also true if Raft has stopped. A positive result is
+    /// cached, so that the leader's periodic `Hello` calls do not wake the quorum's thread.
     async fn has_quorum(&self, raft: &Raft) -> bool {
         let known = &self.0.has_quorum;
         if !known.load(Ordering::Relaxed) && raft.is_initialized().await.unwrap_or(true) {
@@ -214,7 +228,8 @@ impl ListenerState {
         known.load(Ordering::Relaxed)
     }
 
-    /// Returns the `Hello` with which this node answers a caller, or `None` if the node cannot tell yet whether a quorum was ever created.
+    /// Returns the `Hello` with which this node answers a caller, or `None` if the node cannot tell
+    /// yet whether a quorum was ever created.
     async fn hello_for_response(&self) -> Option<Hello> {
         let hello = self.hello();
         let is_initialized = match self.0.raft.get() {
@@ -316,8 +331,8 @@ impl Service for QuorumConnection {
                     .ok()
                     .map(i32::from_be_bytes)
                     .and_then(BrokerId::from_wire);
-                // Record the call if it comes from a member of an existing cluster. Such a caller sends either just its node id, or a
-                // `Hello` in which `is_initialized` is set.
+                // Record the call if it comes from a member of an existing cluster. Such a caller
+                // sends either just its node id, or a `Hello` in which `is_initialized` is set.
                 let greeting = Hello::decode(request.body).ok();
                 if let Some(member) =
                     caller.or_else(|| Some(greeting.filter(|it| it.is_initialized)?.node))
@@ -327,8 +342,9 @@ impl Service for QuorumConnection {
                 } else if greeting.is_some_and(|it| it.cluster.is_none())
                     && listener_state.member_that_called_recently().is_some()
                 {
-                    // The caller has an empty disk, but a member of an existing cluster has recently called this node. Withhold the
-                    // `Hello`, so that the caller cannot create a second cluster.
+                    // The caller has an empty disk, but a member of an existing cluster has
+                    // recently called this node. Withhold the `Hello`, so that the caller cannot
+                    // create a second cluster.
                     return reply_with_body(correlation_id, b"");
                 }
                 let known = listener_state.0.roster.addresses_for_hello(caller);
@@ -366,7 +382,8 @@ impl Service for QuorumConnection {
                     .broker_connection()
                     .map(|broker_connection| broker_connection.relay(frame))
                 {
-                    // Handle relayed requests concurrently, because a console command sends several at once.
+                    // Handle relayed requests concurrently, because a console command sends several
+                    // at once.
                     Some(answered) => {
                         Reply::waiting(
                             async move { reply_with_body(correlation_id, &answered.await) },

@@ -1,8 +1,9 @@
-//! The task that maintains the quorum's membership. On the leader, the task adapts the membership to the running nodes and to operators'
-//! requests. While there is no leader, the task logs which voters are missing.
+//! The task that maintains the quorum's membership. On the leader, the task adapts the membership
+//! to the running nodes and to operators' requests. While there is no leader, the task logs which
+//! voters are missing.
 //!
-//! Only this task changes the membership. The handlers of join requests and operators' requests record the desired change and wake the
-//! task.
+//! Only this task changes the membership. The handlers of join requests and operators' requests
+//! record the desired change and wake the task.
 
 mod admission;
 mod orders;
@@ -31,51 +32,61 @@ use super::{PeerPoller, ThrottledWarning, WhoLeaves, broker_id, node_id, raft_me
 pub use orders::QuorumHandle;
 pub use registry::NodeRegistry;
 
-/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's former path.
+/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's
+/// former path.
 const LOG_TARGET: &str = "ottla_quorum::keeper";
 
-/// How often the membership manager checks whether the quorum has a leader, and whether the membership needs a change.
+/// How often the membership manager checks whether the quorum has a leader, and whether the
+/// membership needs a change.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// After this many consecutive checks without a leader, the node logs which voters are missing. A normal election takes far less time.
+/// After this many consecutive checks without a leader, the node logs which voters are missing. A
+/// normal election takes far less time.
 const LEADERLESS_CHECKS_BEFORE_WARNING: u32 = 6;
-/// While the quorum has no leader, the warning about missing voters is repeated once in this many checks.
+/// While the quorum has no leader, the warning about missing voters is repeated once in this many
+/// checks.
 const CHECKS_PER_WARNING: u32 = 20;
-/// How long the leader remembers a node's request to join. A node that has not been admitted yet repeats its request within this time.
+/// How long the leader remembers a node's request to join. A node that has not been admitted yet
+/// repeats its request within this time.
 const JOIN_REQUEST_TTL: Duration = Duration::from_secs(3);
 
-/// The state of the task that maintains the quorum's membership. The handlers of join requests and of voter changes share it.
+/// The state of the task that maintains the quorum's membership. The handlers of join requests and
+/// of voter changes share it.
 pub(super) struct MembershipManager {
     pub(super) raft: Raft,
     pub(super) peer_poller: PeerPoller,
     leaving: WhoLeaves,
-    /// Access to the node records in the metadata. `None` if the quorum runs without a controller, in which case only the nodes of
-    /// `--peers` can be members.
+    /// Access to the node records in the metadata. `None` if the quorum runs without a controller,
+    /// in which case only the nodes of `--peers` can be members.
     registry: Option<NodeRegistry>,
     runtime: Handle,
     wake: Notify,
-    /// Serializes operators' requests. The lock is held while a change of the voters is checked and stored, and throughout a leadership
-    /// transfer that an operator has requested.
+    /// Serializes operators' requests. The lock is held while a change of the voters is checked and
+    /// stored, and throughout a leadership transfer that an operator has requested.
     order_lock: tokio::sync::Mutex<()>,
     admissions: Mutex<AdmissionState>,
 }
 
 #[derive(Default)]
 struct AdmissionState {
-    /// The nodes that are waiting to be added to the quorum, each with the time of its last accepted request.
+    /// The nodes that are waiting to be added to the quorum, each with the time of its last
+    /// accepted request.
     joining_nodes: BTreeMap<NodeId, (Member, Instant)>,
-    /// The controller-only nodes among a new cluster's initial nodes, each with the highest feature level that it supports.
+    /// The controller-only nodes among a new cluster's initial nodes, each with the highest feature
+    /// level that it supports.
     founders: BTreeMap<BrokerId, u16>,
-    /// Rate-limits the warnings about peers that belong to another cluster, or to another recovery or restore of this cluster.
+    /// Rate-limits the warnings about peers that belong to another cluster, or to another recovery
+    /// or restore of this cluster.
     foreign_peer_warning: ThrottledWarning,
 }
 
 /// The membership manager's state for one Raft term in which this node is the leader.
 #[derive(Default)]
 struct LeaderState {
-    /// The Raft term in which this node is the leader. The field is set only after a majority has confirmed the leadership, and this
-    /// node has applied all entries that were committed earlier.
+    /// The Raft term in which this node is the leader. The field is set only after a majority has
+    /// confirmed the leadership, and this node has applied all entries that were committed earlier.
     term: Option<Term>,
-    /// When this leader started to monitor each node. Silence before that time does not count towards declaring the node dead.
+    /// When this leader started to monitor each node. Silence before that time does not count
+    /// towards declaring the node dead.
     known_since: BTreeMap<NodeId, Instant>,
 }
 
@@ -110,8 +121,8 @@ impl MembershipManager {
         let me = self.raft.node();
         let mut greeted = None;
         loop {
-            // The last branch wakes the task as soon as this node becomes the leader. An operator may be waiting for it to finish a voter
-            // change that the previous leader started.
+            // The last branch wakes the task as soon as this node becomes the leader. An operator
+            // may be waiting for it to finish a voter change that the previous leader started.
             tokio::select! {
                 () = task::sleep_aligned(CHECK_INTERVAL) => {}
                 () = self.wake.notified() => {}
@@ -194,8 +205,9 @@ impl MembershipManager {
                 }
             }
             Step::Promise { from, to } => {
-                // Back off while an operator's request to change the voters is being stored. That request and this step could
-                // otherwise change the records of the same nodes at the same time.
+                // Back off while an operator's request to change the voters is being stored. That
+                // request and this step could otherwise change the records of the same nodes at the
+                // same time.
                 let Ok(_no_order) = self.order_lock.try_lock() else {
                     tokio::time::sleep(orders::ORDER_POLL_INTERVAL).await;
                     return Ok(());
@@ -224,11 +236,13 @@ impl MembershipManager {
         }
     }
 
-    /// Returns the nodes that are known to be running, each with its current directory id and address:
+    /// Returns the nodes that are known to be running, each with its current directory id and
+    /// address:
     ///
     /// - this node;
     /// - the nodes that recently asked to join;
-    /// - the nodes of `--peers` that answer and belong to this quorum, unless they were added with `--join`.
+    /// - the nodes of `--peers` that answer and belong to this quorum, unless they were added with
+    ///   `--join`.
     async fn poll_reachable_nodes(&self) -> Vec<Seen> {
         let responses = self.peer_poller.request_hellos().await;
         let me = self.peer_poller.listener_state.hello();
@@ -260,7 +274,8 @@ impl MembershipManager {
                 let hello = hello.filter(|hello| {
                     hello.quorum_id() == me.quorum_id() && peer.id.is_none_or(|id| id == hello.node)
                 })?;
-                // Skip a node that was added with --join, because it reports its own address when it asks for membership.
+                // Skip a node that was added with --join, because it reports its own address when
+                // it asks for membership.
                 (!self.record(hello.node).has_joined).then(|| {
                     (
                         node_id(hello.node),
@@ -293,7 +308,8 @@ impl MembershipManager {
         let metrics = self.raft.metrics();
         let me = self.peer_poller.listener_state.hello();
         if metrics.voters.is_empty() && self.peer_poller.peers.is_empty() {
-            // This node is still joining, and `JoinClient::maintain_membership` already logs why it has not been admitted.
+            // This node is still joining, and `JoinClient::maintain_membership` already logs why it
+            // has not been admitted.
             return;
         }
         let roster = self.peer_poller.connections.roster();
@@ -331,8 +347,8 @@ impl MembershipManager {
 }
 
 impl LeaderState {
-    /// Returns the nodes that have not answered the leader for `registry.replace_after`. Besides the quorum's members, this considers
-    /// nodes that only have a record in the metadata.
+    /// Returns the nodes that have not answered the leader for `registry.replace_after`. Besides
+    /// the quorum's members, this considers nodes that only have a record in the metadata.
     fn detect_dead_nodes(
         &mut self,
         metrics: &Metrics,
@@ -345,8 +361,9 @@ impl LeaderState {
         self.known_since = nodes
             .map(|node| (node, before.get(&node).copied().unwrap_or(now)))
             .collect_tree();
-        // The nodes in `seen` are running, but the leader may not have sent them a Raft call yet. Restart their timeouts, so that they
-        // are not declared dead. Skip the voters whose directory and address are unchanged, because the leader already calls those.
+        // The nodes in `seen` are running, but the leader may not have sent them a Raft call yet.
+        // Restart their timeouts, so that they are not declared dead. Skip the voters whose
+        // directory and address are unchanged, because the leader already calls those.
         let arriving = seen
             .iter()
             .filter(|seen| metrics.voters.get(&seen.node) != Some(&seen.member));

@@ -1,4 +1,5 @@
-//! Carries the Kafka requests of a client inside the node to a broker, in the name of a user or of the node itself.
+//! Carries the Kafka requests of a client inside the node to a broker, in the name of a user or of
+//! the node itself.
 //!
 //! Requests reach this broker directly, and other brokers over the quorum's port.
 
@@ -131,7 +132,8 @@ impl Relay {
             let peer = peer_of(&self.broker, to)
                 .ok_or_else(|| not_sent("it is not a member of the quorum"))?;
             let carriers = self.carriers.clone();
-            // A task of its own: a command that is given up must not leave half a frame on a connection that is used again.
+            // A task of its own: a command that is given up must not leave half a frame on a
+            // connection that is used again.
             let carried = tokio::spawn(async move {
                 carriers
                     .carry(&peer, CarryClass::Relay, &body, within)

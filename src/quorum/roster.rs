@@ -1,15 +1,20 @@
-//! Distinguishes the nodes of this cluster from those of a restored copy. Pure: it uses no I/O and no clock.
+//! Distinguishes the nodes of this cluster from those of a restored copy. Pure: it uses no I/O and
+//! no clock.
 //!
-//! A restored backup has the same cluster id, node ids and directory ids as the original, and its metadata holds the original's addresses.
-//! Only the nodes' own addresses and `--peers` differ. Before using a connection, this node therefore asks the other node: "Which address
-//! do you have for me?"
+//! A restored backup has the same cluster id, node ids and directory ids as the original, and its
+//! metadata holds the original's addresses. Only the nodes' own addresses and `--peers` differ.
+//! Before using a connection, this node therefore asks the other node: "Which address do you have
+//! for me?"
 //!
-//! - If the other node's address is in this node's `--peers`, the connection is normally used. It is refused only if the answer is not
-//!   this node's address, and another process with this node's id still runs there.
-//! - If the other node is known only from the stored membership, the answer must be this node's actual address. There is one exception:
-//!   if this node's id is missing from either node's `--peers`, it is enough that the two `--peers` lists have an address in common.
+//! - If the other node's address is in this node's `--peers`, the connection is normally used. It
+//!   is refused only if the answer is not this node's address, and another process with this node's
+//!   id still runs there.
+//! - If the other node is known only from the stored membership, the answer must be this node's
+//!   actual address. There is one exception: if this node's id is missing from either node's
+//!   `--peers`, it is enough that the two `--peers` lists have an address in common.
 //!
-//! A node that has missed the addition of new voters learns their addresses from the nodes that it knows.
+//! A node that has missed the addition of new voters learns their addresses from the nodes that it
+//! knows.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -24,8 +29,9 @@ use ottla_storage::time::MonoMillis;
 use super::broker_id;
 use super::hello::{Addresses, Hello, KnownAddresses, PeersDigest};
 
-/// The quorum addresses that this node knows for its cluster's nodes, from `--peers` and from the membership. They are used to tell this
-/// cluster's nodes from those of a restored copy of the cluster. Clones of this struct share the addresses learned at run time.
+/// The quorum addresses that this node knows for its cluster's nodes, from `--peers` and from the
+/// membership. They are used to tell this cluster's nodes from those of a restored copy of the
+/// cluster. Clones of this struct share the addresses learned at run time.
 #[derive(Clone, Debug, Default)]
 pub struct AddressRoster {
     /// This node's id, if it is known.
@@ -42,19 +48,23 @@ struct LearnedAddresses {
     /// The address of each node, according to the Raft membership that this node has stored.
     stored: BTreeMap<BrokerId, String>,
     voters: Vec<BrokerId>,
-    /// The voters that another node listed in its latest response to this node's request to join. They are kept because this node's own
-    /// copy of the quorum's membership may be outdated or empty.
+    /// The voters that another node listed in its latest response to this node's request to join.
+    /// They are kept because this node's own copy of the quorum's membership may be outdated or
+    /// empty.
     reported_voters: Addresses,
 }
 
-/// Whether another node belongs to this cluster, or to a copy with the same ids, such as a restored backup.
+/// Whether another node belongs to this cluster, or to a copy with the same ids, such as a restored
+/// backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ClusterMatch {
     Ours,
-    /// The other node must not be called. It may belong to another cluster with the same ids, as after a restore from a backup.
+    /// The other node must not be called. It may belong to another cluster with the same ids, as
+    /// after a restore from a backup.
     Foreign,
-    /// The other node knows this node under the given address, which is not this node's current address. Perhaps this node has only moved,
-    /// and both are in the same cluster. But this node may also be a restored copy, whose original (its *twin*) still runs at that address.
+    /// The other node knows this node under the given address, which is not this node's current
+    /// address. Perhaps this node has only moved, and both are in the same cluster. But this node
+    /// may also be a restored copy, whose original (its *twin*) still runs at that address.
     OursUnlessTwinAt(String),
 }
 
@@ -73,7 +83,8 @@ impl AddressRoster {
         self.learned.lock()
     }
 
-    /// The address at which other nodes reach this node's quorum listener, or `None` if it is not known yet.
+    /// The address at which other nodes reach this node's quorum listener, or `None` if it is not
+    /// known yet.
     pub fn own_address(&self) -> Option<String> {
         self.lock_learned_addresses().address.clone()
     }
@@ -82,7 +93,8 @@ impl AddressRoster {
         self.lock_learned_addresses().address = Some(address);
     }
 
-    /// Whether another node has recently reported that this node's host name does not resolve to its IP address.
+    /// Whether another node has recently reported that this node's host name does not resolve to
+    /// its IP address.
     pub fn is_own_dns_record_stale(&self, now: MonoMillis) -> bool {
         let until = self.lock_learned_addresses().own_name_stale_until;
         until.is_some_and(|until| now < until)
@@ -131,8 +143,9 @@ impl AddressRoster {
         }
     }
 
-    /// Decides whether the node that answered at `address` belongs to this cluster, or to a copy with the same ids, such as a restored
-    /// backup. `known` holds the addresses that the answering node has for the cluster's nodes.
+    /// Decides whether the node that answered at `address` belongs to this cluster, or to a copy
+    /// with the same ids, such as a restored backup. `known` holds the addresses that the answering
+    /// node has for the cluster's nodes.
     pub(super) fn check_same_cluster(
         &self,
         address: &str,
@@ -156,8 +169,9 @@ impl AddressRoster {
         self.peers.iter().any(|peer| peer.address() == address)
     }
 
-    /// Decides whether the node at `address` belongs to this copy of the cluster, by comparing its `--peers` (`theirs`) with this node's.
-    /// `theirs` is `None` if the other node runs an older release that does not send its list.
+    /// Decides whether the node at `address` belongs to this copy of the cluster, by comparing its
+    /// `--peers` (`theirs`) with this node's. `theirs` is `None` if the other node runs an older
+    /// release that does not send its list.
     fn check_by_peer_list(
         &self,
         address: &str,
@@ -185,8 +199,9 @@ impl AddressRoster {
         }
     }
 
-    /// Whether `other` was sent by a second process that uses this node's id in `cluster`. Returns `false` if the sender has the same
-    /// `--peers` as this node, because the sender may then be this node itself, reached under another host name.
+    /// Whether `other` was sent by a second process that uses this node's id in `cluster`. Returns
+    /// `false` if the sender has the same `--peers` as this node, because the sender may then be
+    /// this node itself, reached under another host name.
     pub(super) fn is_other_process_with_own_id(
         &self,
         other: &Hello,

@@ -1,9 +1,11 @@
 //! Calls to the other nodes of the quorum.
 //!
-//! - Each kind of call has its own connection to each node, so that a Raft heartbeat does not queue behind log entries or a snapshot.
-//! - A node is tried both at its address in `--peers` and at its address in the Raft membership. Either address may be outdated and belong
-//!   to another node by now.
-//! - A cluster that was restored from a backup must not call the original cluster. The [`AddressRoster`] tells their nodes apart.
+//! - Each kind of call has its own connection to each node, so that a Raft heartbeat does not queue
+//!   behind log entries or a snapshot.
+//! - A node is tried both at its address in `--peers` and at its address in the Raft membership.
+//!   Either address may be outdated and belong to another node by now.
+//! - A cluster that was restored from a backup must not call the original cluster. The
+//!   [`AddressRoster`] tells their nodes apart.
 //! - The next call reopens a broken connection. The transport never resends a request.
 
 mod link;
@@ -30,7 +32,8 @@ use link::{Identity, LazyConnection, OpenError};
 pub(crate) use link::describe_dns_resolution;
 pub use link::split_host_port;
 
-/// The limits of a connection to another node. The timeouts are long enough for several intercontinental round trips.
+/// The limits of a connection to another node. The timeouts are long enough for several
+/// intercontinental round trips.
 const PEER_LIMITS: PeerLimits = PeerLimits {
     in_flight_count: 16,
     // Only the requests are large. Most responses are short acknowledgements.
@@ -38,24 +41,27 @@ const PEER_LIMITS: PeerLimits = PeerLimits {
     connect: Duration::from_secs(1),
     unacknowledged: Some(Duration::from_secs(1)),
 };
-/// The limits for forwarded and relayed requests. Their responses can be large, for example when they list every config of each new topic.
+/// The limits for forwarded and relayed requests. Their responses can be large, for example when
+/// they list every config of each new topic.
 const FORWARDING_CONNECTION_LIMITS: PeerLimits = PeerLimits {
     response_bytes: 100 << 20,
     ..PEER_LIMITS
 };
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The timeout for a request to join the quorum. It is long enough for the leader to check the joining node with `Hello` calls before
-/// it answers.
+/// The timeout for a request to join the quorum. It is long enough for the leader to check the
+/// joining node with `Hello` calls before it answers.
 const JOIN_CALL_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The recipient of a request to join the cluster.
 #[derive(Clone, Debug)]
 pub(super) enum JoinTarget {
-    /// A node that is listed in the stored quorum membership. Before the request is sent, the [`AddressRoster`] checks that the node
-    /// belongs to this cluster, and not to another copy of the cluster such as a restored backup.
+    /// A node that is listed in the stored quorum membership. Before the request is sent, the
+    /// [`AddressRoster`] checks that the node belongs to this cluster, and not to another copy of
+    /// the cluster such as a restored backup.
     Member(Peer),
-    /// Whichever node listens at this address. The address comes from `--join` or `--peers`, or from a redirect to the leader.
+    /// Whichever node listens at this address. The address comes from `--join` or `--peers`, or
+    /// from a redirect to the leader.
     Address(String),
 }
 
@@ -86,7 +92,8 @@ type ConnectionsByDestination = HashMap<(CallDestination, PrivateApi), Arc<LazyC
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct CallDestination {
     addresses: Vec<String>,
-    /// The node id and directory id that the called node must have. With `None`, any node is accepted.
+    /// The node id and directory id that the called node must have. With `None`, any node is
+    /// accepted.
     addressee: Option<Identity>,
 }
 
@@ -120,7 +127,8 @@ pub(super) enum HelloOrJoinError {
 }
 
 impl Peers {
-    /// Creates an empty connection pool. `own` is this node's id, and `named` holds the entries of `--peers`.
+    /// Creates an empty connection pool. `own` is this node's id, and `named` holds the entries of
+    /// `--peers`.
     pub(super) fn new(
         own: Option<BrokerId>,
         named: &[config::Peer],
@@ -146,8 +154,8 @@ impl Peers {
         &self.0.roster
     }
 
-    /// Closes the connections to nodes that are no longer members. A connection that was opened by address alone, without an expected node
-    /// id, is closed unless its address is in `--peers`.
+    /// Closes the connections to nodes that are no longer members. A connection that was opened by
+    /// address alone, without an expected node id, is closed unless its address is in `--peers`.
     pub(super) fn close_unneeded_connections(&self, metrics: &Metrics) {
         let mut connections = self.0.connections.lock();
         connections.retain(|(destination, _), _| match destination.addressee {
@@ -161,7 +169,8 @@ impl Peers {
         });
     }
 
-    /// Sends a request to join the cluster. Returns `None` if the recipient runs a release that does not support such requests.
+    /// Sends a request to join the cluster. Returns `None` if the recipient runs a release that
+    /// does not support such requests.
     pub(super) async fn send_join_request(
         &self,
         to: &JoinTarget,
@@ -183,7 +192,8 @@ impl Peers {
         ))
     }
 
-    /// Records that `node` is the node that answers at `address`. Used for the addresses that `--peers` lists without a node id.
+    /// Records that `node` is the node that answers at `address`. Used for the addresses that
+    /// `--peers` lists without a node id.
     pub(super) fn record_peer_address(&self, node: NodeId, address: &str) {
         let mut named = self.0.named.lock();
         named.insert(node, address.to_owned());
@@ -249,7 +259,8 @@ impl Peers {
         Ok(link::call_private_api(&connection, api, body, within).await?)
     }
 
-    /// Asks the node at `address` for its `Hello`. Also returns the quorum addresses that this peer reports for itself and for the voters.
+    /// Asks the node at `address` for its `Hello`. Also returns the quorum addresses that this peer
+    /// reports for itself and for the voters.
     pub(super) async fn request_hello_and_addresses(
         &self,
         address: String,
@@ -280,7 +291,8 @@ impl Peers {
         Ok(Hello::decode(&answer.await?)?)
     }
 
-    /// Asks the node at `address` whether `node` is a member of its quorum. Returns `false` if a call fails.
+    /// Asks the node at `address` whether `node` is a member of its quorum. Returns `false` if a
+    /// call fails.
     pub(super) async fn remote_quorum_has_member(&self, address: &str, node: BrokerId) -> bool {
         let call_hello = async |question: &[u8]| {
             let answer = self.call(
@@ -291,8 +303,9 @@ impl Peers {
             );
             Hello::decode_response(&answer.await.ok()?).ok()
         };
-        // First ask anonymously whether the recipient belongs to a quorum, and only then send the node id. If a recipient with an empty
-        // disk got a node id, it would assume that an existing cluster is calling, and would postpone creating a new cluster.
+        // First ask anonymously whether the recipient belongs to a quorum, and only then send the
+        // node id. If a recipient with an empty disk got a node id, it would assume that an
+        // existing cluster is calling, and would postpone creating a new cluster.
         call_hello(&[])
             .await
             .is_some_and(|(hello, _)| hello.is_initialized)
@@ -324,11 +337,13 @@ impl Transport for Peers {
     }
 }
 
-/// The connections that carry a broker's calls to other nodes. Each kind of call has its own connection.
+/// The connections that carry a broker's calls to other nodes. Each kind of call has its own
+/// connection.
 #[derive(Clone, Debug)]
 pub struct Carriers {
     peers: Peers,
-    /// Separate connections for forwarding an operator's requests to change the quorum's voters or leader.
+    /// Separate connections for forwarding an operator's requests to change the quorum's voters or
+    /// leader.
     for_orders: Peers,
 }
 
@@ -339,7 +354,8 @@ impl Carriers {
     }
 }
 
-/// Like [`Carriers::new`], but shares the node's `roster`. Connections use the roster to tell this cluster from a restored backup of it.
+/// Like [`Carriers::new`], but shares the node's `roster`. Connections use the roster to tell this
+/// cluster from a restored backup of it.
 pub fn carriers_with_roster(roster: AddressRoster, security: &ClientSecurity) -> Carriers {
     Carriers {
         peers: Peers::with_roster(roster.clone(), security),
@@ -347,8 +363,9 @@ pub fn carriers_with_roster(roster: AddressRoster, security: &ClientSecurity) ->
     }
 }
 
-/// Sends a checkup (the periodic health check between two nodes) to `peer`. Returns the response, or `None` if the call fails. The
-/// checkup travels in a `Hello` call, because older releases answer that call too.
+/// Sends a checkup (the periodic health check between two nodes) to `peer`. Returns the response,
+/// or `None` if the call fails. The checkup travels in a `Hello` call, because older releases
+/// answer that call too.
 pub async fn send_health_check(
     carriers: &Carriers,
     peer: &Peer,
@@ -367,7 +384,8 @@ pub async fn send_health_check(
         .ok()
 }
 
-/// Returns the node's shared `AddressRoster` of quorum addresses, for creating further connection pools.
+/// Returns the node's shared `AddressRoster` of quorum addresses, for creating further connection
+/// pools.
 pub fn roster_of(carriers: &Carriers) -> AddressRoster {
     carriers.peers.roster().clone()
 }
@@ -433,8 +451,8 @@ mod tests {
         }
     }
 
-    /// Starts a fake node 1 with the given directory id and `--peers`, and returns its address. The fake answers every call except `Hello`
-    /// with the bytes of `directory`.
+    /// Starts a fake node 1 with the given directory id and `--peers`, and returns its address. The
+    /// fake answers every call except `Hello` with the bytes of `directory`.
     async fn start_fake_node(directory: u128, peers: &[config::Peer]) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -475,8 +493,9 @@ mod tests {
         }
     }
 
-    /// Regression: a peer's address in `--peers` now belonged to another node, which refused every call. The transport never tried the
-    /// peer's correct address, which was stored in the Raft membership.
+    /// Regression: a peer's address in `--peers` now belonged to another node, which refused every
+    /// call. The transport never tried the peer's correct address, which was stored in the Raft
+    /// membership.
     #[tokio::test]
     async fn the_stored_address_is_tried_if_another_node_has_the_configured_one() {
         let other = start_fake_node(7, &[]).await;
@@ -507,8 +526,9 @@ mod tests {
         assert_eq!(call().await.unwrap(), 8_u128.to_be_bytes());
     }
 
-    /// Regression: a proxy that accepted connections for a dead node caused a busy loop. openraft retries at once after a broken
-    /// connection, and backs off only if the peer is reported as unreachable.
+    /// Regression: a proxy that accepted connections for a dead node caused a busy loop. openraft
+    /// retries at once after a broken connection, and backs off only if the peer is reported as
+    /// unreachable.
     #[tokio::test]
     async fn a_peer_that_accepts_and_closes_is_unreachable() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

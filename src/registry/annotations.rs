@@ -1,12 +1,13 @@
-//! A schema's metadata and rules, which only clients interpret. Each client spells them differently, so they are kept in the form
-//! that Confluent's registry gives them.
+//! A schema's metadata and rules, which only clients interpret. Each client spells them
+//! differently, so they are kept in the form that Confluent's registry gives them.
 
 use md5::{Digest as _, Md5};
 use serde_json::{Map, Value, json};
 
 /// The property of the metadata that repeats the version's number.
 const VERSION: &str = "confluent:version";
-/// The defaults make an empty rule many times larger, so the size of a request does not bound a list well enough.
+/// The defaults make an empty rule many times larger, so the size of a request does not bound a
+/// list well enough.
 const RULES_MAX: usize = 1000;
 
 /// The JSON that a member must have.
@@ -53,7 +54,8 @@ fn is_empty(value: &Value) -> bool {
 }
 
 impl Form {
-    /// Fills in defaults, sorts sets and maps, and drops empty members. Unknown members stay, because a newer client may need them.
+    /// Fills in defaults, sorts sets and maps, and drops empty members. Unknown members stay,
+    /// because a newer client may need them.
     fn normalize(&self, name: &str, value: Value) -> Result<Value, String> {
         let each = |form: &Self, items: Vec<Value>| -> Result<Vec<Value>, String> {
             items
@@ -136,7 +138,8 @@ impl Form {
     }
 }
 
-/// An empty object differs from a missing one, because it is not replaced by that of the previous version.
+/// An empty object differs from a missing one, because it is not replaced by that of the previous
+/// version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Annotations {
     metadata: Option<Box<Value>>,

@@ -122,7 +122,8 @@ impl Call {
                 .decode_utf8()
                 .map_err(|_| Code::BadRequest.because("The path is not valid UTF-8."))
         };
-        // An empty part in the middle stays, so that a missing subject does not turn the call into another one.
+        // An empty part in the middle stays, so that a missing subject does not turn the call into
+        // another one.
         let parts = path
             .trim_matches('/')
             .split_terminator('/')
@@ -164,7 +165,8 @@ impl Call {
         })
     }
 
-    /// Makes the registry leave all parsing and comparing to the caller, who must look at [`Self::take_work`] after each answer.
+    /// Makes the registry leave all parsing and comparing to the caller, who must look at
+    /// [`Self::take_work`] after each answer.
     #[must_use]
     pub fn deferring_work(mut self) -> Self {
         self.defers_work = true;
@@ -206,8 +208,8 @@ impl Call {
         self.subject.as_deref()
     }
 
-    /// The operation that the caller must be allowed on the subject, or on the cluster if there is none. The answers to all other
-    /// calls contain only the subjects that the caller may describe.
+    /// The operation that the caller must be allowed on the subject, or on the cluster if there is
+    /// none. The answers to all other calls contain only the subjects that the caller may describe.
     pub fn operation(&self) -> Option<Operation> {
         match self.action {
             Action::Register(_) => Some(Operation::Write),
@@ -217,7 +219,8 @@ impl Call {
         }
     }
 
-    /// Whether the caller chooses an id. All subjects share the ids, so that needs a permission on the cluster.
+    /// Whether the caller chooses an id. All subjects share the ids, so that needs a permission on
+    /// the cluster.
     pub fn chooses_id(&self) -> bool {
         matches!(&self.action, Action::Register(offer) if offer.id.is_some_and(|id| id > 0))
     }
@@ -238,7 +241,8 @@ impl Call {
         })
     }
 
-    /// Whether the call can be made again when its outcome is unknown. A second deletion of the latest version would delete another.
+    /// Whether the call can be made again when its outcome is unknown. A second deletion of the
+    /// latest version would delete another.
     pub fn is_repeatable(&self) -> bool {
         !matches!(
             self.action,
@@ -246,7 +250,8 @@ impl Call {
         )
     }
 
-    /// Whether a successful answer only pairs a schema with its id. Such an answer is right even if the state is not the newest.
+    /// Whether a successful answer only pairs a schema with its id. Such an answer is right even if
+    /// the state is not the newest.
     pub fn is_timeless(&self) -> bool {
         matches!(
             self.action,

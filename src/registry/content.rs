@@ -61,7 +61,8 @@ impl Document {
 }
 
 impl Content {
-    /// Adds the fields to a JSON object, in Confluent's order. A field that has its default is left out.
+    /// Adds the fields to a JSON object, in Confluent's order. A field that has its default is left
+    /// out.
     pub(crate) fn write_into(&self, object: &mut Value) {
         if self.format != Format::Avro {
             object["schemaType"] = self.format.to_string().into();
@@ -84,7 +85,8 @@ impl Content {
             && self.references == other.references
     }
 
-    /// The MD5 sum that Confluent uses as a schema's GUID. Two contents can have the same sum, so it never decides their equality.
+    /// The MD5 sum that Confluent uses as a schema's GUID. Two contents can have the same sum, so
+    /// it never decides their equality.
     pub(crate) fn digest(&self) -> Uuid {
         let mut sum = Md5::new_with_prefix(self.text.as_bytes());
         for it in &self.references {

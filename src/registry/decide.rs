@@ -1,4 +1,5 @@
-//! Answers a call from the committed state. A call that changes the registry also yields the records to write.
+//! Answers a call from the committed state. A call that changes the registry also yields the
+//! records to write.
 
 mod candidate;
 mod delete;

@@ -1,5 +1,5 @@
-//! The records of `_schemas`, which docs/formats/schemas.md describes. Compaction compares the bytes of keys, so their fields keep
-//! Confluent's order.
+//! The records of `_schemas`, which docs/formats/schemas.md describes. Compaction compares the
+//! bytes of keys, so their fields keep Confluent's order.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
@@ -32,7 +32,8 @@ pub(crate) struct Registration {
 pub(crate) enum Entry {
     Version(String, i32, Option<Registration>),
     Setting(Setting, Option<String>, Option<Value>),
-    /// Softly deletes a subject's versions up to this one. It never gets a tombstone, which Karapace would reject.
+    /// Softly deletes a subject's versions up to this one. It never gets a tombstone, which
+    /// Karapace would reject.
     DeleteSubject(String, i32),
     /// Forgets the softly deleted versions of one subject, or of all.
     ClearSubject(Option<String>),
@@ -42,7 +43,8 @@ pub(crate) enum Entry {
     RetiredId(i32, Uuid),
 }
 
-/// Returns a subject without the prefix of the default context, or `None` if it lies in another context.
+/// Returns a subject without the prefix of the default context, or `None` if it lies in another
+/// context.
 pub(crate) fn in_default_context(subject: &str) -> Option<&str> {
     Some(subject.strip_prefix(":.:").unwrap_or(subject)).filter(|it| !it.starts_with(":."))
 }
@@ -90,7 +92,8 @@ impl Entry {
         Some(value.to_string())
     }
 
-    /// Returns `None` for a record that means nothing to this registry, and the reason for one that it cannot use.
+    /// Returns `None` for a record that means nothing to this registry, and the reason for one that
+    /// it cannot use.
     pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, String> {
         let key: Value =
             serde_json::from_slice(key).map_err(|error| format!("its key is not JSON: {error}"))?;

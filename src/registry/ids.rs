@@ -1,4 +1,5 @@
-//! Decides which ids are used up (G2). That includes the ids which a lost or foreign part of the topic's history may have given out.
+//! Decides which ids are used up (G2). That includes the ids which a lost or foreign part of the
+//! topic's history may have given out.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,8 @@ use uuid::Uuid;
 
 /// After a fork of the history, ids jump by at least this much.
 const MARGIN: i64 = 100_000;
-/// The clock adds up to this much. Otherwise two restores of one backup would continue with the same ids.
+/// The clock adds up to this much. Otherwise two restores of one backup would continue with the
+/// same ids.
 const SPREAD: i64 = 1_000_000;
 const MILLIS_PER_ID: i64 = 10;
 

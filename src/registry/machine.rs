@@ -1,7 +1,8 @@
 //! The registry on the coordinators' runtime.
 //!
-//! The state follows the committed log (G1). Changes take turns: each one is decided once the one before it has come back from the log.
-//! Reads never wait for a change. A change that needs a schema parsed gives up its turn, and comes back afterwards.
+//! The state follows the committed log (G1). Changes take turns: each one is decided once the one
+//! before it has come back from the log. Reads never wait for a change. A change that needs a
+//! schema parsed gives up its turn, and comes back afterwards.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ use crate::entry::Entry;
 use crate::reply::{Code, Reply, Result};
 use crate::state::{Registry, Summary};
 
-/// How long a change waits for its turn and its replication together. A broker that has passed it on waits longer.
+/// How long a change waits for its turn and its replication together. A broker that has passed it
+/// on waits longer.
 const CHANGE_WITHIN: Duration = Duration::from_secs(5);
 const WAITING_MAX: usize = 128;
 
@@ -52,7 +54,8 @@ impl std::fmt::Debug for Request {
 }
 
 impl Request {
-    /// The answer of a cluster that has no `_schemas`, or `None` if the call has to write that topic.
+    /// The answer of a cluster that has no `_schemas`, or `None` if the call has to write that
+    /// topic.
     pub fn answer_without_topic(&self, read_only: Option<String>) -> Option<Reply> {
         let case = Case {
             registry: &Registry::default(),
@@ -304,7 +307,8 @@ impl Machine for RegistryMachine {
             .or_else(|| Some(self.waiting.front()?.0))
     }
 
-    /// Only a call that has changed nothing is left for the runtime to refuse, so a broker can repeat every refused call.
+    /// Only a call that has changed nothing is left for the runtime to refuse, so a broker can
+    /// repeat every refused call.
     fn end(mut self) -> Vec<(AskId, Reply)> {
         if let Some(deadline) = self.uncommitted.next_deadline() {
             self.answer_overdue(deadline);

@@ -1,4 +1,5 @@
-//! The registry as its log describes it, with the indexes that lookups need. Loading parses no schema.
+//! The registry as its log describes it, with the indexes that lookups need. Loading parses no
+//! schema.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -33,7 +34,8 @@ pub(crate) struct Stored {
     pub(crate) id: i32,
     pub(crate) guid: Uuid,
     pub(crate) content: Content,
-    /// These are known once a call has needed the schema parsed. They hold only for that [`Registry::generation`].
+    /// These are known once a call has needed the schema parsed. They hold only for that
+    /// [`Registry::generation`].
     checksums: Mutex<Option<(u64, Checksums)>>,
 }
 
@@ -116,7 +118,8 @@ pub struct Registry {
     spellings: BTreeSet<(String, String)>,
     size: usize,
     pub(crate) cache: Arc<Cache>,
-    /// Rises whenever a referenced version is written, because another registry may have put a different schema there.
+    /// Rises whenever a referenced version is written, because another registry may have put a
+    /// different schema there.
     pub(crate) generation: u64,
 }
 
@@ -125,7 +128,8 @@ fn first_place() -> Place {
 }
 
 impl Registry {
-    /// Applies a batch of `_schemas`. A record that cannot be used is skipped, and the summary reports it.
+    /// Applies a batch of `_schemas`. A record that cannot be used is skipped, and the summary
+    /// reports it.
     ///
     /// # Errors
     /// The batch does not consist of records.
@@ -173,7 +177,8 @@ impl Registry {
         }
     }
 
-    /// The keys and values to write. Each spelling of a key needs its own tombstone, or compaction would bring its value back.
+    /// The keys and values to write. Each spelling of a key needs its own tombstone, or compaction
+    /// would bring its value back.
     pub(crate) fn records(&self, entries: &[Entry]) -> Vec<(String, Option<String>)> {
         let mut records = Vec::new();
         for entry in entries {
@@ -299,7 +304,8 @@ impl Registry {
         }
     }
 
-    /// The versions of each subject that begins with `prefix`. Here and below, softly deleted versions are included.
+    /// The versions of each subject that begins with `prefix`. Here and below, softly deleted
+    /// versions are included.
     pub(crate) fn subjects(&self, prefix: &str) -> impl Iterator<Item = &[Version]> {
         let from = self
             .subjects

@@ -1,4 +1,5 @@
-//! Runs the machine on a log in memory. After each call, a second machine loads the compacted log and must agree with the first.
+//! Runs the machine on a log in memory. After each call, a second machine loads the compacted log
+//! and must agree with the first.
 
 mod annotations;
 mod api;
@@ -160,7 +161,8 @@ impl World {
         }
     }
 
-    /// Does a call's work as the broker would, and makes the call again. Returns the bytes that were parsed or compared.
+    /// Does a call's work as the broker would, and makes the call again. Returns the bytes that
+    /// were parsed or compared.
     fn work(&mut self, ask: usize) -> usize {
         let mut work = self.working.remove(&ask).unwrap();
         let mut total = 0;

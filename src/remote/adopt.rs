@@ -91,13 +91,15 @@ async fn search(
         let Some(named) = remains.log_of(name).await? else {
             continue;
         };
-        // A backup keeps the expired records of an old manifest, which must not displace later records that only the store has.
+        // A backup keeps the expired records of an old manifest, which must not displace later
+        // records that only the store has.
         if best.is_some_and(|it| it.end > local_end.max(named.end))
             && remains.is_in_backup(name).await?
         {
             continue;
         }
-        // After an unclean election, a later leader may have replaced the records of an upload that was never recorded.
+        // After an unclean election, a later leader may have replaced the records of an upload that
+        // was never recorded.
         let shared_end = named.end.min(local_end);
         let named = named.starting_at(lowest);
         if leader.has_taken_back(&named)
@@ -185,8 +187,8 @@ impl Remains<'_> {
             .contains(&manifest.nonce))
     }
 
-    /// Whether the local log has replaced the uploaded record at `offset`. A node that was put back to a snapshot can do that even
-    /// within one leader epoch.
+    /// Whether the local log has replaced the uploaded record at `offset`. A node that was put back
+    /// to a snapshot can do that even within one leader epoch.
     async fn is_contradicted(
         &self,
         leader: &dyn Leader,

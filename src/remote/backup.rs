@@ -1,4 +1,5 @@
-//! The object that describes one backup: the cluster's metadata, and where the records of each partition are (decision 0040).
+//! The object that describes one backup: the cluster's metadata, and where the records of each
+//! partition are (decision 0040).
 
 use ottla_config::{Secret, broker_keys, key};
 use ottla_metadata::feature::Feature;
@@ -32,7 +33,8 @@ pub struct LogBackup {
     pub leader_epoch: i32,
     /// The remote log at the cut, if the partition had one. All of its transactions had ended.
     pub tier: Option<RemoteLog>,
-    /// The records from the end of `tier`, or from the log's start, up to the high watermark at the cut.
+    /// The records from the end of `tier`, or from the log's start, up to the high watermark at the
+    /// cut.
     pub copy: RemoteLog,
 }
 
@@ -269,10 +271,12 @@ fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
                 facts.push(Record::of_mirror(name, &open));
                 secrets.push(record);
             }
-            // The backup lacks the records of a topic that is being restored, and a new cluster could not finish that work.
+            // The backup lacks the records of a topic that is being restored, and a new cluster
+            // could not finish that work.
             Record::MirroredTopic { value, .. }
                 if value.mirror == NO_MIRROR && value.is_read_only() => {}
-            // These belong to the old nodes or to the old prefix, or do not occur in an image without deleted topics.
+            // These belong to the old nodes or to the old prefix, or do not occur in an image
+            // without deleted topics.
             Record::Config {
                 resource: Resource::Broker(_),
                 ..

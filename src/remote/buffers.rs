@@ -1,4 +1,5 @@
-//! Reuses the memory of downloads. The page faults of a new buffer cost about as much as filling it.
+//! Reuses the memory of downloads. The page faults of a new buffer cost about as much as filling
+//! it.
 //!
 //! Only the buffers that are in use keep the spare ones alive, so an idle broker holds none.
 

@@ -91,7 +91,8 @@ impl Cloud {
         &self.url
     }
 
-    /// Limits the concurrent uploads of chunks, including those that are already waiting or being repeated.
+    /// Limits the concurrent uploads of chunks, including those that are already waiting or being
+    /// repeated.
     pub fn limit_uploads(&self, count: usize) {
         self.uploads.window.set_limit(count);
     }
@@ -282,7 +283,8 @@ impl Cloud {
         {
             refusals.push(refusal);
         }
-        // The outcomes are in the order of the names, but a request that fails as a whole has only one.
+        // The outcomes are in the order of the names, but a request that fails as a whole has only
+        // one.
         refusals.resize(names.len(), refusals.last().cloned().flatten());
         Ok(refusals)
     }
@@ -348,7 +350,8 @@ impl Store for Cloud {
                     .call("list", "", RETRIES, objects.try_next().boxed_local())
                     .await
                 {
-                    // Not every store lists in order, so a listing can start again only while it has returned nothing.
+                    // Not every store lists in order, so a listing can start again only while it
+                    // has returned nothing.
                     Err(error) if count == 0 && is_throttling(&error) => {
                         attempts.failed(&this, error).await?;
                         objects = this.retrying.list(Some(&path));

@@ -139,11 +139,11 @@ async fn refreshed(
     Ok(Some(bucket.measured(destination.directory, log).await?).filter(|it| it.bytes == bytes))
 }
 
-/// Whether a backup should upload `bytes` of new records to a partition's remote log, instead of to its
-/// copy.
+/// Whether a backup should upload `bytes` of new records to a partition's remote log, instead of to
+/// its copy.
 ///
-/// The chunks of a remote log are never merged, so a partition with little traffic must not get a small
-/// chunk from each backup.
+/// The chunks of a remote log are never merged, so a partition with little traffic must not get a
+/// small chunk from each backup.
 pub async fn is_worth_tiering(
     bucket: &Bucket,
     directory: Directory,

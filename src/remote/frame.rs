@@ -1,4 +1,5 @@
-//! The frame of manifests, pages and backups. It lets a reader check an object that it has found in a listing. Pure.
+//! The frame of manifests, pages and backups. It lets a reader check an object that it has found in
+//! a listing. Pure.
 
 use bytes::Bytes;
 
@@ -12,7 +13,8 @@ pub(crate) fn wrap(payload: Result<rkyv::util::AlignedVec, rkyv::rancor::Error>)
     let payload =
         payload.map_err(|error| Error::Local(format!("an object cannot be encoded: {error}")))?;
     let bytes = [MAGIC, &VERSION.to_le_bytes(), &payload].concat();
-    // The checksum comes first. At the end, it would make the CRC of every whole frame the same, and references could not tell frames apart.
+    // The checksum comes first. At the end, it would make the CRC of every whole frame the same,
+    // and references could not tell frames apart.
     Ok([&crc32fast::hash(&bytes).to_le_bytes()[..], &bytes]
         .concat()
         .into())

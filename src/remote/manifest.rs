@@ -1,6 +1,8 @@
-//! The list of a remote log's chunks. A manifest names the newest chunks itself, and the older ones through pages.
+//! The list of a remote log's chunks. A manifest names the newest chunks itself, and the older ones
+//! through pages.
 //!
-//! Objects never change, so a manifest may still list chunks below the log's start. Those may have been deleted, and are never read.
+//! Objects never change, so a manifest may still list chunks below the log's start. Those may have
+//! been deleted, and are never read.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -302,7 +304,8 @@ impl Bucket {
         log: &RemoteLog,
         mut manifest: Manifest,
     ) -> Result<RemoteLog> {
-        // The sweep relies on this: a page is written together with its last chunk, so it ends above every earlier manifest.
+        // The sweep relies on this: a page is written together with its last chunk, so it ends
+        // above every earlier manifest.
         while manifest.chunks.len() >= self.limits.page_chunks {
             let full = manifest.chunks.drain(..self.limits.page_chunks).collect();
             manifest

@@ -1,4 +1,5 @@
-//! Finds the objects that a remote log has lost, and uploads their records again from the local log.
+//! Finds the objects that a remote log has lost, and uploads their records again from the local
+//! log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -75,7 +76,8 @@ impl Bucket {
         Ok(losses)
     }
 
-    /// Whether the log needs the object with this nonce for the record at `offset`, and the store cannot supply it.
+    /// Whether the log needs the object with this nonce for the record at `offset`, and the store
+    /// cannot supply it.
     pub async fn is_lost(
         &self,
         directory: Directory,

@@ -1,4 +1,5 @@
-//! Works out which objects the backups and the tiered partitions need. Sweeps keep these, and verifications read them.
+//! Works out which objects the backups and the tiered partitions need. Sweeps keep these, and
+//! verifications read them.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,8 @@ pub(crate) struct DirectoryNeeds {
     pub(crate) manifests: Objects,
     /// A subset of the recorded logs that references all the chunks and pages of the recorded logs.
     chain: Vec<RemoteLog>,
-    /// The logs of backups that are not recorded. They may have other chunks than recorded logs of the same lineage.
+    /// The logs of backups that are not recorded. They may have other chunks than recorded logs of
+    /// the same lineage.
     others: Vec<RemoteLog>,
 }
 

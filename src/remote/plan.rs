@@ -22,7 +22,8 @@ pub struct Survey {
     pub log: RemoteLog,
     /// Whether the metadata have a record of the log.
     pub is_recorded: bool,
-    /// Whether the store may hold a later manifest than the recorded one, because the quorum was recovered.
+    /// Whether the store may hold a later manifest than the recorded one, because the quorum was
+    /// recovered.
     pub may_have_forgotten: bool,
     pub local_start: i64,
     pub stable_end: i64,
@@ -33,7 +34,8 @@ pub struct Survey {
     pub pending: Vec<SegmentOutline>,
     /// The last offset of each object that was found missing or damaged, keyed by its nonce.
     pub lost: BTreeMap<u64, i64>,
-    /// Whether this broker knows that the other brokers share its store, and that no other history sweeps it.
+    /// Whether this broker knows that the other brokers share its store, and that no other history
+    /// sweeps it.
     pub trusts_store: bool,
 }
 
@@ -144,7 +146,8 @@ impl Survey {
         )
     }
 
-    /// Whether the first remote chunk has expired or was deleted, so that the manifest is worth reading.
+    /// Whether the first remote chunk has expired or was deleted, so that the manifest is worth
+    /// reading.
     pub fn has_expired_chunk(&self) -> bool {
         let RemoteLog {
             start,

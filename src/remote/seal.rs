@@ -1,4 +1,5 @@
-//! Encrypts the secrets in a backup with AES-256-GCM, under a key that PBKDF2 derives from the operator's passphrase.
+//! Encrypts the secrets in a backup with AES-256-GCM, under a key that PBKDF2 derives from the
+//! operator's passphrase.
 
 use std::num::NonZeroU32;
 

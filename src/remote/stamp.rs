@@ -15,7 +15,8 @@ use crate::{Bucket, Error, Quorum, Result};
 
 const STAMPS: &str = "sweeps/stamps";
 
-/// A store with a retention policy keeps many old stamps. Their names put the newest ones first, so a short listing is enough.
+/// A store with a retention policy keeps many old stamps. Their names put the newest ones first, so
+/// a short listing is enough.
 const LISTED_MAX: usize = 100;
 
 /// The most attempts that a broker makes while other brokers keep renewing the stamp first.
@@ -54,7 +55,8 @@ fn recorded(quorum: &dyn Quorum) -> Option<Stamp> {
     quorum.image().remote().history().stamp
 }
 
-/// Fails with [`Error::OtherHistory`] unless the metadata know the latest stamp. Returns the highest number so far.
+/// Fails with [`Error::OtherHistory`] unless the metadata know the latest stamp. Returns the
+/// highest number so far.
 async fn check(bucket: &Bucket, quorum: &dyn Quorum, stamps: &[Stamp]) -> Result<u64> {
     let is_unknown =
         |it: &Stamp| recorded(quorum).is_some_and(|own| it.number >= own.number && *it != own);
@@ -105,7 +107,8 @@ pub async fn renew(bucket: &Bucket, quorum: &dyn Quorum) -> Result<()> {
     Err(Error::Outdated)
 }
 
-/// Whether the store still has the recorded stamp. Another history deletes it when it makes its own.
+/// Whether the store still has the recorded stamp. Another history deletes it when it makes its
+/// own.
 pub async fn is_in_place(bucket: &Bucket, quorum: &dyn Quorum) -> Result<bool> {
     match recorded(quorum) {
         Some(stamp) => exists(&*bucket.store, &name(stamp)).await,

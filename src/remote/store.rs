@@ -32,7 +32,8 @@ pub enum Error {
     /// Something other than the store has failed.
     #[error("{0}")]
     Local(String),
-    /// The store has refused to delete these objects, for example because they are locked. It has deleted the others.
+    /// The store has refused to delete these objects, for example because they are locked. It has
+    /// deleted the others.
     #[error("the store refuses to delete {}: {reason}", names.first().map_or("an object", String::as_str))]
     Refused { names: Vec<String>, reason: String },
     /// T5: the store has a stamp that the metadata do not know.

@@ -42,7 +42,8 @@ pub struct Swept {
     /// The directories that were not swept, because one of their manifests or pages could not be
     /// read.
     pub skipped: BTreeMap<Directory, Error>,
-    /// The backups that cannot be read, by their moments. Nothing was deleted, because they may need any object.
+    /// The backups that cannot be read, by their moments. Nothing was deleted, because they may
+    /// need any object.
     pub unreadable: BTreeMap<i64, Error>,
     /// The objects that the store would not delete.
     pub refused: Tally,
@@ -181,7 +182,8 @@ impl Sweep<'_> {
     }
 
     async fn records(&mut self) -> Result<()> {
-        // Stores list a directory's objects together, so only one directory's names are in memory at a time.
+        // Stores list a directory's objects together, so only one directory's names are in memory
+        // at a time.
         let mut current = None;
         let mut needed = Objects::new();
         let mut doomed = Vec::new();

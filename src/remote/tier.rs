@@ -1,6 +1,8 @@
-//! The work of a tiered partition's leader. [`trim`] needs no store, so it can run while [`advance`] waits for one.
+//! The work of a tiered partition's leader. [`trim`] needs no store, so it can run while
+//! [`advance`] waits for one.
 //!
-//! T1: the local log's start moves only up to the end of the remote log that the metadata have recorded.
+//! T1: the local log's start moves only up to the end of the remote log that the metadata have
+//! recorded.
 
 use async_trait::async_trait;
 use ottla_metadata::remote::{LogChange, RemoteLog};
@@ -12,7 +14,8 @@ use crate::plan::Survey;
 use crate::upload::Source;
 use crate::{Bucket, Result};
 
-/// A tiered partition in one leader epoch. Its methods fail with [`crate::Error::Outdated`] once that epoch is known to be over.
+/// A tiered partition in one leader epoch. Its methods fail with [`crate::Error::Outdated`] once
+/// that epoch is known to be over.
 #[async_trait(?Send)]
 pub trait Leader: Source {
     fn directory(&self) -> Directory;
@@ -69,8 +72,8 @@ pub async fn trim(leader: &dyn Leader) -> Result<Survey> {
     Ok(survey)
 }
 
-/// Takes one step that needs the store, and returns whether there was one to take. The stable records below `forced_end` are
-/// uploaded even if they are not due.
+/// Takes one step that needs the store, and returns whether there was one to take. The stable
+/// records below `forced_end` are uploaded even if they are not due.
 pub async fn advance(bucket: &Bucket, leader: &dyn Leader, forced_end: i64) -> Result<bool> {
     let survey = trim(leader).await?;
     let directory = leader.directory();

@@ -17,7 +17,8 @@ use tokio::time::Instant;
 pub(crate) use self::connector::{Connector, OPTIONS, is_true, variable};
 pub(crate) use self::silence::SILENT;
 
-/// The limit for responses that `object_store` collects in memory: listings, tokens and error pages.
+/// The limit for responses that `object_store` collects in memory: listings, tokens and error
+/// pages.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 const REDIRECTS_MAX: usize = 3;
@@ -78,7 +79,8 @@ impl HttpService for Transport {
 }
 
 impl Transport {
-    /// Follows the redirects that keep the method. The HTTP client cannot do that, because it cannot repeat a streamed body.
+    /// Follows the redirects that keep the method. The HTTP client cannot do that, because it
+    /// cannot repeat a streamed body.
     async fn follow(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let mut other_host = None;
         for _ in 0..=REDIRECTS_MAX {
@@ -154,7 +156,8 @@ impl Transport {
         self.retriable(http::HttpError::from(error).to_string())
     }
 
-    /// Every request that may be retried is idempotent, so all failures get the kind that `object_store` always retries.
+    /// Every request that may be retried is idempotent, so all failures get the kind that
+    /// `object_store` always retries.
     fn retriable(&self, mut reason: String) -> HttpError {
         if self.has_proxy {
             reason.push_str(
@@ -170,7 +173,8 @@ fn fatal(reason: impl Into<String>) -> HttpError {
     HttpError::new_boxed(HttpErrorKind::Decode, reason.into().into())
 }
 
-/// The old and the new address of a redirect that may be followed. It never leads from HTTPS to HTTP.
+/// The old and the new address of a redirect that may be followed. It never leads from HTTPS to
+/// HTTP.
 fn redirect(request: &HttpRequest, response: &HttpResponse) -> Option<(Url, Url)> {
     let location = response.headers().get(LOCATION)?.to_str().ok()?;
     let from = Url::parse(&request.uri().to_string()).ok()?;

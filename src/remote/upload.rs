@@ -33,7 +33,8 @@ pub trait Source {
 
     fn now(&self) -> WallMillis;
 
-    /// The size of the batches at these offsets and the number of their segments, if the log can tell.
+    /// The size of the batches at these offsets and the number of their segments, if the log can
+    /// tell.
     async fn measure(&self, _offsets: Range<i64>) -> Result<Option<(u64, usize)>> {
         Ok(None)
     }
@@ -128,7 +129,8 @@ impl Bucket {
         Ok(chunks)
     }
 
-    /// Copies some of the chunks that lie under the prefix from which the cluster was restored, and returns the log that names the copies.
+    /// Copies some of the chunks that lie under the prefix from which the cluster was restored, and
+    /// returns the log that names the copies.
     pub(crate) async fn copy_inherited(
         &self,
         destination: Destination,

@@ -23,8 +23,8 @@ pub trait Inspector {
     fn saw(&self, name: Name, result: Result<u64>);
 }
 
-/// Verifies one backup, or all backups and tiered partitions. `after` is the last object of an earlier run that this one continues.
-/// Returns the backups that cannot be read at all.
+/// Verifies one backup, or all backups and tiered partitions. `after` is the last object of an
+/// earlier run that this one continues. Returns the backups that cannot be read at all.
 pub async fn verify(
     bucket: &Bucket,
     image: &MetadataImage,

@@ -57,7 +57,8 @@ impl Window {
 }
 
 impl Turn<'_> {
-    /// Halves the window if the transfer took longer than `timeout`, and widens a full window if it was fast.
+    /// Halves the window if the transfer took longer than `timeout`, and widens a full window if it
+    /// was fast.
     pub fn took(&self, time: Duration, timeout: Duration) {
         let size = self.0.size.get();
         let running = self.0.running.get();

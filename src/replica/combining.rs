@@ -1,18 +1,23 @@
 //! The combining lock that gives a partition a single writer without giving it a thread.
 //!
-//! A thread adds its event to a queue and then tries to take the lock. If it succeeds, it processes the queued events of all threads, in
-//! groups called *turns*. A dedicated thread would have to be woken for each event, which takes far longer than taking a free lock.
+//! A thread adds its event to a queue and then tries to take the lock. If it succeeds, it processes
+//! the queued events of all threads, in groups called *turns*. A dedicated thread would have to be
+//! woken for each event, which takes far longer than taking a free lock.
 //!
-//! An event is either a client's *request* or a *completion*. A completion reports the result of work that the writer started, or an
-//! outside decision such as a metadata change.
+//! An event is either a client's *request* or a *completion*. A completion reports the result of
+//! work that the writer started, or an outside decision such as a metadata change.
 //!
-//! - Only the holder of the lock removes events, so there is one logical writer, which processes them in queue order.
-//! - A submitter that finds the lock taken returns without waiting. This can happen just after the holder has found the queue empty. To
-//!   avoid leaving that event unprocessed, the holder checks the queue again *after* releasing the lock.
-//! - Completions overtake requests, and are processed even while the writer accepts no requests. The queue limits the count and the bytes
-//!   of requests, but does not limit completions.
-//! - A thread that must not be delayed can limit its number of turns. It must then pass the remaining work to another thread.
-//! - The lock is never held across an await. Only `run_completions_blocking` blocks on the lock, for callers that need an event's result.
+//! - Only the holder of the lock removes events, so there is one logical writer, which processes
+//!   them in queue order.
+//! - A submitter that finds the lock taken returns without waiting. This can happen just after the
+//!   holder has found the queue empty. To avoid leaving that event unprocessed, the holder checks
+//!   the queue again *after* releasing the lock.
+//! - Completions overtake requests, and are processed even while the writer accepts no requests.
+//!   The queue limits the count and the bytes of requests, but does not limit completions.
+//! - A thread that must not be delayed can limit its number of turns. It must then pass the
+//!   remaining work to another thread.
+//! - The lock is never held across an await. Only `run_completions_blocking` blocks on the lock,
+//!   for callers that need an event's result.
 //!
 //! This file imports nothing from the crate, because the loom tests compile it on its own.
 
@@ -24,14 +29,16 @@ use loom::sync::{Mutex, MutexGuard};
 #[cfg(not(loom))]
 use std::sync::{Mutex, MutexGuard};
 
-/// The size limits of a partition's request queue, and of one turn (a group of events that are processed together).
+/// The size limits of a partition's request queue, and of one turn (a group of events that are
+/// processed together).
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The maximum number of queued requests.
     pub request_count: usize,
     /// The maximum total size of the queued requests. An empty queue accepts a request of any size.
     pub request_bytes: usize,
-    /// The maximum total size of the requests in one call of `Writer::turn`. The first request may exceed the limit on its own.
+    /// The maximum total size of the requests in one call of `Writer::turn`. The first request may
+    /// exceed the limit on its own.
     pub turn_bytes: usize,
 }
 
@@ -47,15 +54,16 @@ impl Default for Limits {
 
 /// Processes the queued events. A writer is used only by the thread that holds the combining lock.
 pub trait Writer<E> {
-    /// Whether the writer currently accepts clients' requests among the events passed to `turn`. An implementation must not change its
-    /// answer outside of `turn`.
+    /// Whether the writer currently accepts clients' requests among the events passed to `turn`. An
+    /// implementation must not change its answer outside of `turn`.
     fn accepts_requests(&self) -> bool;
 
     /// Processes `events` in order, and leaves the vector empty. One such call is a *turn*.
     fn turn(&mut self, events: &mut Vec<E>);
 }
 
-/// A bounded queue of events, together with the writer that processes the events. Any thread that takes the lock runs the writer.
+/// A bounded queue of events, together with the writer that processes the events. Any thread that
+/// takes the lock runs the writer.
 #[derive(Debug)]
 pub struct Combining<E, W> {
     limits: Limits,
@@ -106,7 +114,8 @@ impl<E> Queue<E> {
             }
             if let Some((size, event)) = self.requests.pop_front() {
                 self.bytes = self.bytes.saturating_sub(size);
-                // An empty request counts as one byte, so that `turn_bytes` also limits the number of empty requests.
+                // An empty request counts as one byte, so that `turn_bytes` also limits the number
+                // of empty requests.
                 taken = taken.saturating_add(size.max(1));
                 turn.push(event);
             }
@@ -120,7 +129,8 @@ impl<E, W: Writer<E>> Combining<E, W> {
         Self {
             limits,
             queue: Mutex::new(Queue {
-                // Allocate little, because most partitions are idle and queue only one event at a time.
+                // Allocate little, because most partitions are idle and queue only one event at a
+                // time.
                 completions: VecDeque::with_capacity(1),
                 requests: VecDeque::new(),
                 bytes: 0,
@@ -146,7 +156,8 @@ impl<E, W: Writer<E>> Combining<E, W> {
         Ok(())
     }
 
-    /// Queues the request in `event`. If the queue is full, returns `Pending` and wakes `waker` when there may be room.
+    /// Queues the request in `event`. If the queue is full, returns `Pending` and wakes `waker`
+    /// when there may be room.
     ///
     /// After `Ready`, `event` is `None`. Call `run` afterwards.
     pub fn poll_submit(&self, size: usize, event: &mut Option<E>, waker: &Waker) -> Poll<()> {
@@ -163,33 +174,35 @@ impl<E, W: Writer<E>> Combining<E, W> {
         Poll::Ready(())
     }
 
-    /// Queues a completion, which is any event other than a client's request. It is never refused, and overtakes the queued requests.
+    /// Queues a completion, which is any event other than a client's request. It is never refused,
+    /// and overtakes the queued requests.
     pub fn complete(&self, event: E) {
         lock(&self.queue).completions.push_back(event);
     }
 
-    /// Processes events until the queue is empty, or holds only requests that the writer does not accept yet. Returns at once if another
-    /// thread holds the lock.
+    /// Processes events until the queue is empty, or holds only requests that the writer does not
+    /// accept yet. Returns at once if another thread holds the lock.
     pub fn run(&self) {
         while self.try_run_turns(true, usize::MAX) {}
     }
 
-    /// Like `run`, but processes at most `turn_count` turns. Returns `true` if it stopped with work left. The caller must then
-    /// arrange for some thread to process the rest.
+    /// Like `run`, but processes at most `turn_count` turns. Returns `true` if it stopped with work
+    /// left. The caller must then arrange for some thread to process the rest.
     #[must_use]
     pub fn run_for(&self, turn_count: usize) -> bool {
         self.try_run_turns(true, turn_count)
     }
 
-    /// Processes the queued *completions*, which are all events except clients' requests. Does nothing if another thread holds the lock.
-    /// Returns `true` if the caller must arrange for a thread to process the remaining events.
+    /// Processes the queued *completions*, which are all events except clients' requests. Does
+    /// nothing if another thread holds the lock. Returns `true` if the caller must arrange for a
+    /// thread to process the remaining events.
     #[must_use]
     pub fn run_completions(&self) -> bool {
         self.try_run_turns(false, 1)
     }
 
-    /// Like [`Self::run_completions`], but waits for the lock. When it returns, every event that was queued before the call has been
-    /// processed, except for clients' requests.
+    /// Like [`Self::run_completions`], but waits for the lock. When it returns, every event that
+    /// was queued before the call has been processed, except for clients' requests.
     #[cfg(not(loom))]
     #[must_use]
     pub(crate) fn run_completions_blocking(&self) -> bool {
@@ -223,7 +236,8 @@ impl<E, W: Writer<E>> Combining<E, W> {
         self.has_work(accepts_requests)
     }
 
-    /// Moves the events of one turn into `turn`. Returns the wakers of the submitters that may now find room.
+    /// Moves the events of one turn into `turn`. Returns the wakers of the submitters that may now
+    /// find room.
     fn take_turn(&self, requests_too: bool, turn: &mut Vec<E>) -> Vec<Waker> {
         let mut queue = lock(&self.queue);
         queue.pop_turn(requests_too, self.limits.turn_bytes, turn);
@@ -240,7 +254,8 @@ impl<E, W: Writer<E>> Combining<E, W> {
     }
 }
 
-// A poisoned lock needs no recovery: another thread has panicked, and that ends the process (decision 0021).
+// A poisoned lock needs no recovery: another thread has panicked, and that ends the process
+// (decision 0021).
 #[cfg_attr(
     not(loom),
     expect(clippy::expect_used, reason = "a panicked turn ends the process")
@@ -249,7 +264,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().expect("a turn panicked")
 }
 
-/// The lock that protects the writer. It is a type of its own so that the loom tests can replace it.
+/// The lock that protects the writer. It is a type of its own so that the loom tests can replace
+/// it.
 #[cfg(not(loom))]
 #[derive(Debug)]
 struct TryLock<T>(Mutex<T>);
@@ -272,9 +288,10 @@ impl<T> TryLock<T> {
 #[cfg(loom)]
 use model::TryLock;
 
-/// A version of the lock for loom tests, built on an explicit atomic flag. An event could be missed if it is submitted after the lock's
-/// holder last checks the queue but before it unlocks. The tests must reach that case, but with loom's own mutex, loom never switches
-/// threads at that point.
+/// A version of the lock for loom tests, built on an explicit atomic flag. An event could be missed
+/// if it is submitted after the lock's holder last checks the queue but before it unlocks. The
+/// tests must reach that case, but with loom's own mutex, loom never switches threads at that
+/// point.
 #[cfg(loom)]
 mod model {
     use super::lock;

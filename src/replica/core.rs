@@ -1,4 +1,5 @@
-//! The state machine of one replica (pure). It takes events, and returns effects for the driver to carry out.
+//! The state machine of one replica (pure). It takes events, and returns effects for the driver to
+//! carry out.
 
 pub(crate) mod effect;
 pub(crate) mod first_batch;

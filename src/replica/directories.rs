@@ -1,13 +1,16 @@
-//! Assigns this broker's replicas to data directories, and asks the directories' I/O threads to open, repair and close their logs.
+//! Assigns this broker's replicas to data directories, and asks the directories' I/O threads to
+//! open, repair and close their logs.
 //!
-//! A replica's directory is called its *home*. For an existing log, that is the directory whose journal lists it. A new log goes to the
-//! directory given in the metadata, or else to the one that `choose_directory` picks. Only a move changes the home afterwards.
+//! A replica's directory is called its *home*. For an existing log, that is the directory whose
+//! journal lists it. A new log goes to the directory given in the metadata, or else to the one that
+//! `choose_directory` picks. Only a move changes the home afterwards.
 //!
-//! - A log is created on its first write, and uses no disk space until then. Reading a partition creates no files.
-//! - If a replica may be in a directory that this process cannot use, its log is neither created nor assumed to be empty. Otherwise an
-//!   empty log would be mistaken for the real one.
-//! - A log is normally opened in the background, and the replica receives the result as an event. If opening fails, the replica must
-//!   request it again.
+//! - A log is created on its first write, and uses no disk space until then. Reading a partition
+//!   creates no files.
+//! - If a replica may be in a directory that this process cannot use, its log is neither created
+//!   nor assumed to be empty. Otherwise an empty log would be mistaken for the real one.
+//! - A log is normally opened in the background, and the replica receives the result as an event.
+//!   If opening fails, the replica must request it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -35,11 +38,13 @@ pub(crate) struct Directories {
     dirs: Vec<Arc<LogDir>>,
     pending_reports: Arc<InDoubt>,
     planned: Mutex<UncreatedLogPlacements>,
-    /// The directories that `AlterReplicaLogDirs` has requested for replicas that this broker did not have yet.
+    /// The directories that `AlterReplicaLogDirs` has requested for replicas that this broker did
+    /// not have yet.
     requested: Mutex<BTreeMap<ReplicaKey, DirectoryId>>,
     hanging: Mutex<BTreeSet<DirectoryId>>,
     cordoned: Mutex<Vec<DirectoryId>>,
-    /// A cache of empty `LogView`s by leader epoch, shared by the partitions that have never been written to.
+    /// A cache of empty `LogView`s by leader epoch, shared by the partitions that have never been
+    /// written to.
     unwritten: Mutex<BTreeMap<Option<LeaderEpoch>, Weak<LogView>>>,
     pub(crate) damaged: DamagedReplicas,
     violations: Mutex<BTreeMap<ReplicaKey, InvariantViolation>>,
@@ -55,7 +60,8 @@ pub(crate) enum OpenStatus {
     UnderWay,
 }
 
-/// The directories chosen for logs that have not been created yet. Placement includes these planned logs in a directory's log count.
+/// The directories chosen for logs that have not been created yet. Placement includes these planned
+/// logs in a directory's log count.
 #[derive(Debug, Default)]
 struct UncreatedLogPlacements {
     homes: BTreeMap<ReplicaKey, DirectoryId>,
@@ -98,7 +104,8 @@ pub(crate) fn replica_key(log: LogKey) -> Option<ReplicaKey> {
     })
 }
 
-/// Sends a request to a directory's I/O thread and waits for the result. Returns `None` if that thread has exited.
+/// Sends a request to a directory's I/O thread and waits for the result. Returns `None` if that
+/// thread has exited.
 pub(crate) fn call_io_thread<T: Send + 'static>(send_request: impl FnOnce(Done<T>)) -> Option<T> {
     let (result, answer) = mpsc::sync_channel(1);
     send_request(Box::new(move |outcome| {
@@ -163,12 +170,14 @@ impl Directories {
         self.dirs.iter().find(|dir| dir.id() == id)
     }
 
-    /// Whether I/O on a directory hangs. Always false on a broker with only one directory, where a hang is a failure of the whole broker.
+    /// Whether I/O on a directory hangs. Always false on a broker with only one directory, where a
+    /// hang is a failure of the whole broker.
     pub(crate) fn is_io_hanging(&self, id: DirectoryId) -> bool {
         self.dirs.len() > 1 && self.hanging.lock().contains(&id)
     }
 
-    /// Replaces the set of hanging directories. Returns the directories that have started or stopped hanging.
+    /// Replaces the set of hanging directories. Returns the directories that have started or
+    /// stopped hanging.
     pub(crate) fn replace_hanging_dirs(&self, now: BTreeSet<DirectoryId>) -> BTreeSet<DirectoryId> {
         let mut known = self.hanging.lock();
         let changed = known.symmetric_difference(&now).copied().collect();
@@ -184,8 +193,9 @@ impl Directories {
         *self.cordoned.lock() = cordoned;
     }
 
-    /// Returns the directory that has the log, if any. After a disk was temporarily missing, several directories can have a copy. In that
-    /// case the `assigned` directory is preferred, and otherwise the directory with the most advanced copy.
+    /// Returns the directory that has the log, if any. After a disk was temporarily missing,
+    /// several directories can have a copy. In that case the `assigned` directory is preferred, and
+    /// otherwise the directory with the most advanced copy.
     fn directory_with_log(&self, key: ReplicaKey, assigned: DirectoryId) -> Option<&Arc<LogDir>> {
         let key = log_key(key);
         let holding = self
@@ -204,13 +214,15 @@ impl Directories {
         best.map(|(dir, _)| dir)
     }
 
-    /// Whether the replica's log starts before its active segment. Uses the offsets saved in the directory's journal, not the log itself.
+    /// Whether the replica's log starts before its active segment. Uses the offsets saved in the
+    /// directory's journal, not the log itself.
     pub(crate) fn log_has_inactive_segments(&self, replica: &Replica) -> bool {
         let state = self.journal_state(replica);
         state.is_some_and(|state| state.active_base > state.log_start)
     }
 
-    /// Whether the replica's log end is above its log start. Uses the offsets saved in the directory's journal, not the log itself.
+    /// Whether the replica's log end is above its log start. Uses the offsets saved in the
+    /// directory's journal, not the log itself.
     pub(crate) fn log_has_records(&self, replica: &Replica) -> bool {
         let state = self.journal_state(replica);
         state.is_some_and(|state| state.log_end > state.log_start)
@@ -221,9 +233,10 @@ impl Directories {
         home.and_then(|dir| dir.log(log_key(replica.key())))
     }
 
-    /// Sets the replica's data directory, unless it already has one. The first choice is the directory that holds its log, and the second
-    /// is the directory that the metadata name. If the metadata name none, this broker tries to choose one. The replica may still have no
-    /// directory afterwards.
+    /// Sets the replica's data directory, unless it already has one. The first choice is the
+    /// directory that holds its log, and the second is the directory that the metadata name. If the
+    /// metadata name none, this broker tries to choose one. The replica may still have no directory
+    /// afterwards.
     pub(crate) fn try_assign_directory(&self, replica: &Replica) {
         if replica.directory().is_some() {
             return;
@@ -255,9 +268,10 @@ impl Directories {
     ) -> Result<&Arc<LogDir>, OpenFailure> {
         self.try_assign_directory(replica);
         if replica.directory().is_none() {
-            // Either the replica's directory is unknown or lost, or the replica is new and no directory can accept it now. Choosing
-            // another directory means starting an empty log. Only a follower may do that, and only if no directory has failed, because
-            // a failed directory might hold the replica's log.
+            // Either the replica's directory is unknown or lost, or the replica is new and no
+            // directory can accept it now. Choosing another directory means starting an empty log.
+            // Only a follower may do that, and only if no directory has failed, because a failed
+            // directory might hold the replica's log.
             let failed = self.dirs.iter().filter(|dir| dir.failure().is_some());
             let is_new = replica.assigned_directory() == DIRECTORY_UNASSIGNED;
             match failed.count() {
@@ -274,15 +288,17 @@ impl Directories {
         home.ok_or(OpenFailure::Unavailable)
     }
 
-    /// Chooses a usable directory for a new log. Prefers the directory that `AlterReplicaLogDirs` requested for the replica, and otherwise
-    /// takes the directory with the fewest existing and planned logs.
+    /// Chooses a usable directory for a new log. Prefers the directory that `AlterReplicaLogDirs`
+    /// requested for the replica, and otherwise takes the directory with the fewest existing and
+    /// planned logs.
     fn choose_directory(&self, key: ReplicaKey) -> Option<DirectoryId> {
         let wished = self.requested.lock().remove(&key);
         let online = self.dirs.iter().filter(|dir| dir.failure().is_none());
         let mut cordoned = self.cordoned();
         if online.clone().all(|dir| cordoned.contains(&dir.id())) {
-            // All online directories are in `cordoned.log.dirs`, so ignore that setting. The controller assigned this replica before it
-            // knew of the setting, and the replica has to be stored somewhere.
+            // All online directories are in `cordoned.log.dirs`, so ignore that setting. The
+            // controller assigned this replica before it knew of the setting, and the replica has
+            // to be stored somewhere.
             cordoned.clear();
         }
         let usable = online.filter(|dir| {
@@ -307,8 +323,8 @@ impl Directories {
         home
     }
 
-    /// Forgets a log that was assigned to a directory but will not be created after all. It then no longer counts towards that directory's
-    /// number of logs.
+    /// Forgets a log that was assigned to a directory but will not be created after all. It then no
+    /// longer counts towards that directory's number of logs.
     pub(crate) fn forget_uncreated_log(&self, key: ReplicaKey) {
         self.planned.lock().remove(key);
     }
@@ -318,8 +334,8 @@ impl Directories {
         self.pending_reports.add_replicas([key]);
     }
 
-    /// Returns the view of a log that has never been written to. If `leader_epoch` is given, that epoch starts at offset 0 in the view.
-    /// Callers that pass the same epoch share one view.
+    /// Returns the view of a log that has never been written to. If `leader_epoch` is given, that
+    /// epoch starts at offset 0 in the view. Callers that pass the same epoch share one view.
     pub(crate) fn empty_log_view(&self, leader_epoch: Option<LeaderEpoch>) -> Arc<LogView> {
         let mut shared = self.unwritten.lock();
         if let Some(view) = shared.get(&leader_epoch).and_then(Weak::upgrade) {
@@ -331,8 +347,8 @@ impl Directories {
         view
     }
 
-    /// Starts opening the replica's log, or returns `OpenStatus::Unwritten` if the log has not been created yet. `is_led` is true if this
-    /// broker is to lead the partition.
+    /// Starts opening the replica's log, or returns `OpenStatus::Unwritten` if the log has not been
+    /// created yet. `is_led` is true if this broker is to lead the partition.
     pub(crate) fn open_log(
         self: &Arc<Self>,
         replica: Arc<Replica>,
@@ -359,7 +375,8 @@ impl Directories {
         }
     }
 
-    /// Returns the replica's directory. If there is none, reports the failure to the replica and returns `None`.
+    /// Returns the replica's directory. If there is none, reports the failure to the replica and
+    /// returns `None`.
     fn directory_for_opening(&self, replica: &Replica, is_led: bool) -> Option<Arc<LogDir>> {
         let home = self.resolve_directory(replica, is_led).cloned();
         home.map_err(|failure| {
@@ -375,7 +392,8 @@ impl Directories {
         .ok()
     }
 
-    /// Asks `dir` to open the log, and to create it first if it does not exist. The replica receives the result as an event.
+    /// Asks `dir` to open the log, and to create it first if it does not exist. The replica
+    /// receives the result as an event.
     fn open_or_create_log_in(
         self: &Arc<Self>,
         dir: &Arc<LogDir>,
@@ -392,8 +410,9 @@ impl Directories {
                 Ok(log) => {
                     replica.post_open_result(Ok(directories.on_opened(&home, &replica, log)));
                 }
-                // The open failed because the log was waiting for its recovery scan, but that scan has finished in the meantime.
-                // No further event would trigger a retry, so retry now.
+                // The open failed because the log was waiting for its recovery scan, but that scan
+                // has finished in the meantime. No further event would trigger a retry, so retry
+                // now.
                 Err(OpenError::Unrecovered)
                     if !matches!(home.status(key), LogStatus::Unrecovered) =>
                 {
@@ -401,8 +420,8 @@ impl Directories {
                 }
                 Err(error) => {
                     let failure = to_open_failure(&error);
-                    // Do not warn of `Unrecovered` or `Busy`. Both only mean that the log cannot be opened yet, which is normal after
-                    // a large node has restarted.
+                    // Do not warn of `Unrecovered` or `Busy`. Both only mean that the log cannot be
+                    // opened yet, which is normal after a large node has restarted.
                     if !matches!(error, OpenError::Unrecovered | OpenError::Busy(_)) {
                         let error = &error as &dyn std::error::Error;
                         tracing::warn!(log = %key, error, "could not open a log");
@@ -429,7 +448,8 @@ impl Directories {
         }
     }
 
-    /// Reopens a log that was closed for a move between directories, and blocks until that has finished.
+    /// Reopens a log that was closed for a move between directories, and blocks until that has
+    /// finished.
     pub(crate) fn reopen_log(
         &self,
         home: &LogDir,
@@ -449,7 +469,8 @@ impl Directories {
         }
     }
 
-    /// Passes an open log to its directory for a repair. The replica receives an event when the log is open again.
+    /// Passes an open log to its directory for a repair. The replica receives an event when the log
+    /// is open again.
     pub(crate) fn repair_log(
         self: &Arc<Self>,
         replica: Arc<Replica>,
@@ -473,8 +494,9 @@ impl Directories {
         home.repair(log, repair, Box::new(done));
     }
 
-    /// Closes a log that has gone offline, or whose deleted topic can still be restored. The files stay for now, but a later deletion needs
-    /// the log to be closed. Does nothing if the whole directory has failed.
+    /// Closes a log that has gone offline, or whose deleted topic can still be restored. The files
+    /// stay for now, but a later deletion needs the log to be closed. Does nothing if the whole
+    /// directory has failed.
     pub(crate) fn close_kept_log(&self, replica: &Replica, log: PartitionLog) {
         let home = replica.directory().and_then(|id| self.find_by_id(id));
         if home.is_some_and(|dir| dir.failure().is_none()) {
@@ -482,7 +504,8 @@ impl Directories {
         }
     }
 
-    /// Asks the log's directory to close the log. Calls `done` afterwards, even if closing has failed.
+    /// Asks the log's directory to close the log. Calls `done` afterwards, even if closing has
+    /// failed.
     pub(crate) fn close_log(
         &self,
         replica: &Replica,
@@ -505,8 +528,9 @@ impl Directories {
         );
     }
 
-    /// Removes the replica's log from its directory. `eviction` is the reason for the removal. Depending on that reason, the files are
-    /// either only renamed, or deleted after `delay`. If the log is open, the caller must pass it in `log`.
+    /// Removes the replica's log from its directory. `eviction` is the reason for the removal.
+    /// Depending on that reason, the files are either only renamed, or deleted after `delay`. If
+    /// the log is open, the caller must pass it in `log`.
     pub(crate) fn evict_log(
         &self,
         replica: &Replica,

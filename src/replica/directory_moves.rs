@@ -1,7 +1,9 @@
-//! Moves replicas between this broker's data directories, as requested by `AlterReplicaLogDirs` (KIP-113).
+//! Moves replicas between this broker's data directories, as requested by `AlterReplicaLogDirs`
+//! (KIP-113).
 //!
-//! One thread copies the logs one at a time, throttled by `replica.alter.log.dirs.io.max.bytes.per.second`. When little is left to copy,
-//! the copy replaces the log. This last step is called the *switch*.
+//! One thread copies the logs one at a time, throttled by
+//! `replica.alter.log.dirs.io.max.bytes.per.second`. When little is left to copy, the copy replaces
+//! the log. This last step is called the *switch*.
 //!
 //! - The replica stays in use throughout. Writes wait only during the switch (see [`mover`]).
 //! - A move that is interrupted by a shutdown resumes after the next start.
@@ -29,7 +31,8 @@ use mover::Mover;
 /// The pause before retrying a move that cannot proceed.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// The replicas that are moving between this broker's data directories, and the throttle for copying their logs.
+/// The replicas that are moving between this broker's data directories, and the throttle for
+/// copying their logs.
 #[derive(Debug)]
 pub struct DirectoryMoves {
     moves: Mutex<MoveTable>,
@@ -41,8 +44,8 @@ pub struct DirectoryMoves {
 #[derive(Debug, Default)]
 struct MoveTable {
     wanted: BTreeMap<ReplicaKey, FutureReplica>,
-    /// The moves whose `-future` directory still has to be created because the move has started, or removed because it has ended. Each
-    /// entry is the replica and its destination.
+    /// The moves whose `-future` directory still has to be created because the move has started, or
+    /// removed because it has ended. Each entry is the replica and its destination.
     changed: BTreeSet<(ReplicaKey, DirectoryId)>,
     /// The move whose copy is currently replacing the original log.
     switching: Option<MoveRequest>,
@@ -70,11 +73,13 @@ pub enum MoveRefusal {
     /// The broker has no such directory.
     #[error("the broker has no such log directory")]
     NoSuchDirectory,
-    /// The replica is offline, or one of the broker's directories has failed. A failed directory blocks the move even if it is neither
-    /// the source nor the destination, because it might hold a copy of the replica.
+    /// The replica is offline, or one of the broker's directories has failed. A failed directory
+    /// blocks the move even if it is neither the source nor the destination, because it might hold
+    /// a copy of the replica.
     #[error("the replica or a log directory of the broker is offline")]
     Offline,
-    /// The broker has no such replica. If it gets the replica later, it prefers the requested directory for the new log.
+    /// The broker has no such replica. If it gets the replica later, it prefers the requested
+    /// directory for the new log.
     #[error("the replica is not on this broker")]
     NoReplica,
     /// `cordoned.log.dirs` names the directory.
@@ -87,8 +92,9 @@ pub enum MoveRefusal {
 struct MoveRequest {
     key: ReplicaKey,
     to: DirectoryId,
-    /// Distinguishes this move from an earlier move of the replica to the same directory. The earlier move's partial copy of the log
-    /// must not be continued, because it may have been deleted.
+    /// Distinguishes this move from an earlier move of the replica to the same directory. The
+    /// earlier move's partial copy of the log must not be continued, because it may have been
+    /// deleted.
     number: u64,
 }
 
@@ -131,12 +137,14 @@ impl DirectoryMoves {
         self.changed.notify_all();
     }
 
-    /// Returns the replica whose copy is currently replacing its log, and the copy's directory. Writes to that replica are waiting.
+    /// Returns the replica whose copy is currently replacing its log, and the copy's directory.
+    /// Writes to that replica are waiting.
     pub(super) fn replica_switching_to_copy(&self) -> Option<(ReplicaKey, DirectoryId)> {
         self.moves.lock().switching.map(|one| (one.key, one.to))
     }
 
-    /// Makes `to` the replica's destination, and cancels any move to another directory. `home` returns the replica's current directory.
+    /// Makes `to` the replica's destination, and cancels any move to another directory. `home`
+    /// returns the replica's current directory.
     fn request_move(
         &self,
         key: ReplicaKey,
@@ -148,8 +156,9 @@ impl DirectoryMoves {
             return;
         }
         moves.remove(key);
-        // A replica that is already in `to` needs no move, unless an earlier move is just switching it to another directory. It is too
-        // late to cancel that move, so a new move must bring the replica back.
+        // A replica that is already in `to` needs no move, unless an earlier move is just switching
+        // it to another directory. It is too late to cancel that move, so a new move must bring the
+        // replica back.
         if home() != Some(to) || moves.switching.is_some_and(|one| one.key == key) {
             moves.count += 1;
             let future = FutureReplica {
@@ -177,7 +186,8 @@ impl DirectoryMoves {
         !moves.is_shutting_down && moves.future_replica_mut(request).is_some()
     }
 
-    /// Records that the move's copy is about to replace the original log. Returns false if the move has been cancelled or replaced.
+    /// Records that the move's copy is about to replace the original log. Returns false if the move
+    /// has been cancelled or replaced.
     fn try_begin_switch_to_copy(&self, request: MoveRequest) -> bool {
         let mut moves = self.moves.lock();
         moves.switching = moves.future_replica_mut(request).map(|_| request);
@@ -188,8 +198,9 @@ impl DirectoryMoves {
         self.moves.lock().switching = None;
     }
 
-    /// Removes and returns the moves that have started or ended. Each tuple holds the replica, the destination directory, and whether the
-    /// move is still wanted. The parameter `but` excludes one replica, whose moves are left for a later call.
+    /// Removes and returns the moves that have started or ended. Each tuple holds the replica, the
+    /// destination directory, and whether the move is still wanted. The parameter `but` excludes
+    /// one replica, whose moves are left for a later call.
     fn take_changed_moves(&self, but: Option<ReplicaKey>) -> Vec<(ReplicaKey, DirectoryId, bool)> {
         let MoveTable {
             wanted, changed, ..
@@ -210,8 +221,9 @@ impl DirectoryMoves {
         self.moves.lock().is_shutting_down
     }
 
-    /// Waits until there is work, and returns the current moves. Returns `None` when the node shuts down. The caller sets `has_waiting` if
-    /// some move must be retried. The method then begins with a pause of up to `RETRY_PAUSE`.
+    /// Waits until there is work, and returns the current moves. Returns `None` when the node shuts
+    /// down. The caller sets `has_waiting` if some move must be retried. The method then begins
+    /// with a pause of up to `RETRY_PAUSE`.
     fn wait_for_moves(&self, has_waiting: bool) -> Option<Vec<MoveRequest>> {
         let mut moves = self.moves.lock();
         if has_waiting && !moves.is_shutting_down {
@@ -239,8 +251,8 @@ impl DirectoryMoves {
 }
 
 impl Replicas {
-    /// Starts moving a replica to another directory of this broker. If `to` is the replica's current directory, cancels any move in
-    /// progress.
+    /// Starts moving a replica to another directory of this broker. If `to` is the replica's
+    /// current directory, cancels any move in progress.
     ///
     /// # Errors
     /// Fails with a [`MoveRefusal`] if the replica or the directory is unknown or cannot be used.
@@ -253,7 +265,8 @@ impl Replicas {
             return Err(MoveRefusal::Offline);
         }
         let replica = self.find(key.topic, key.partition);
-        // A request for the replica's current directory cancels its move, so it is allowed even if that directory is cordoned.
+        // A request for the replica's current directory cancels its move, so it is allowed even if
+        // that directory is cordoned.
         let is_there = replica
             .as_ref()
             .is_some_and(|it| it.directory() == Some(to));
@@ -272,7 +285,8 @@ impl Replicas {
         Ok(())
     }
 
-    /// Resumes the moves that the last shutdown interrupted. Call this once the replicas have been created.
+    /// Resumes the moves that the last shutdown interrupted. Call this once the replicas have been
+    /// created.
     pub fn resume_directory_moves(&self) {
         for dir in self.directory_manager().all() {
             let futures = dir.futures().unwrap_or_else(|error| {
@@ -287,8 +301,9 @@ impl Replicas {
         }
     }
 
-    /// Starts the thread that moves replicas between this broker's data directories. It runs until [`DirectoryMoves::stop`]. The last step
-    /// of a move needs the controller, so the thread begins that step only while `has_controller` returns true.
+    /// Starts the thread that moves replicas between this broker's data directories. It runs until
+    /// [`DirectoryMoves::stop`]. The last step of a move needs the controller, so the thread begins
+    /// that step only while `has_controller` returns true.
     ///
     /// # Errors
     /// Fails if the thread cannot be started.

@@ -1,10 +1,15 @@
-//! The single writer of a partition. It passes the queued events to the state machine (the *core*), and carries out the core's effects.
+//! The single writer of a partition. It passes the queued events to the state machine (the *core*),
+//! and carries out the core's effects.
 //!
-//! The driver runs on whichever thread holds the partition's lock, and handles events in groups called *turns*.
+//! The driver runs on whichever thread holds the partition's lock, and handles events in groups
+//! called *turns*.
 //!
-//! - Each turn first changes the log, then publishes the *view* for readers, and finally answers the requests.
-//! - Requests that the log cannot accept yet wait here in order, and are dropped at their deadlines.
-//! - Decisions about requests and about the log belong in the core. The driver only carries them out.
+//! - Each turn first changes the log, then publishes the *view* for readers, and finally answers
+//!   the requests.
+//! - Requests that the log cannot accept yet wait here in order, and are dropped at their
+//!   deadlines.
+//! - Decisions about requests and about the log belong in the core. The driver only carries them
+//!   out.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -72,13 +77,16 @@ pub(crate) enum Event {
     Open,
     /// Asks the driver to create the files of a log that has never been written to.
     CreateLog,
-    /// Asks the driver to send its log through the given channel, so that the receiver can move the log to another data directory.
+    /// Asks the driver to send its log through the given channel, so that the receiver can move the
+    /// log to another data directory.
     HandOutLog(LogSender),
     /// The I/O thread has opened the log, or could not.
     Opened(Box<Result<OpenedLog, OpenFailure>>),
-    /// Asks the driver to fill a damaged range of offsets with another replica's records, or to give the range up as lost.
+    /// Asks the driver to fill a damaged range of offsets with another replica's records, or to
+    /// give the range up as lost.
     Repair(Box<RepairRequest>),
-    /// The I/O thread has tried to reopen the log after a repair. The flag says whether the repair succeeded.
+    /// The I/O thread has tried to reopen the log after a repair. The flag says whether the repair
+    /// succeeded.
     Repaired(Box<Result<OpenedLog, OpenFailure>>, bool),
     /// The metadata give this broker the role of leader or follower.
     AssignRole(AssignedRole),
@@ -86,11 +94,13 @@ pub(crate) enum Event {
     FollowerFetch(FollowerFetch),
     /// This follower has received the leader's fetch response.
     FromLeader(Box<FromLeader>),
-    /// A request to change the log, from the mirror that copies this partition from another cluster.
+    /// A request to change the log, from the mirror that copies this partition from another
+    /// cluster.
     Mirror(Box<super::mirrored::MirrorChangeRequest>),
     /// A message from tiered storage.
     Tiered(Box<super::tiered::TieredStorageMessage>),
-    /// The controller has answered the ISR change that this leader proposed at the given partition epoch.
+    /// The controller has answered the ISR change that this leader proposed at the given partition
+    /// epoch.
     IsrAnswered(PartitionEpoch, IsrAnswer),
     /// As of this metadata version, the follower is not allowed in the ISR.
     FollowerGone(BrokerId, ImageVersion),
@@ -102,22 +112,26 @@ pub(crate) enum Event {
     Log(LogEvent),
     /// A deadline of a waiting request has passed.
     Tick,
-    /// Asks for the log's producer state. The driver answers only if the log is open and ready, or has never been written to.
+    /// Asks for the log's producer state. The driver answers only if the log is open and ready, or
+    /// has never been written to.
     Producers(oneshot::Sender<ProducerStates>),
     /// Asks for the offsets that await a flush.
     Unflushed(oneshot::Sender<Option<Range<Offset>>>),
     /// The log's directory has failed.
     Offline,
-    /// Stops the replica permanently. The first field determines what happens to the log's files. Requests fail with the given `Refusal`.
+    /// Stops the replica permanently. The first field determines what happens to the log's files.
+    /// Requests fail with the given `Refusal`.
     Evict(WholeLogRemoval, Refusal),
-    /// The node is shutting down. The `CloseGuard` is dropped when the attempt to close the log has ended.
+    /// The node is shutting down. The `CloseGuard` is dropped when the attempt to close the log has
+    /// ended.
     Close(CloseGuard),
 }
 
 impl Event {
-    /// Whether the leader must look at its followers' fetch offsets again after this event, even if they are unchanged. For example, the
-    /// same offset may now qualify a follower for the ISR. Fetch sessions skip unchanged partitions, so after such an event the driver
-    /// publishes the partition as changed.
+    /// Whether the leader must look at its followers' fetch offsets again after this event, even if
+    /// they are unchanged. For example, the same offset may now qualify a follower for the ISR.
+    /// Fetch sessions skip unchanged partitions, so after such an event the driver publishes the
+    /// partition as changed.
     fn needs_fetch_recheck(&self) -> bool {
         matches!(
             self,
@@ -167,7 +181,8 @@ pub(crate) struct Driver {
     pending_role: Option<AssignedRole>,
     /// The high watermark that was stored on disk when the log was opened.
     opened_high_watermark: Offset,
-    /// The end of the records that the log still has from before a clean stop. It is 0 after a crash.
+    /// The end of the records that the log still has from before a clean stop. It is 0 after a
+    /// crash.
     end_at_clean_stop: Offset,
     pending_requests: HashMap<RequestTicket, PendingRequest>,
     next_ticket: u64,
@@ -178,17 +193,20 @@ pub(crate) struct Driver {
     turn: TurnState,
     /// The replica's role state in the view that was last published to readers.
     published_state: Option<RoleState>,
-    /// The log's start and end offsets, as this replica last published them to readers while it was the leader.
+    /// The log's start and end offsets, as this replica last published them to readers while it was
+    /// the leader.
     published_bounds: (Offset, Offset),
-    /// The last stable offset, as this replica last published it to readers while it was the leader.
+    /// The last stable offset, as this replica last published it to readers while it was the
+    /// leader.
     published_last_stable: Offset,
     damage: repair::DamageTracker,
     /// Since when acknowledgements have waited for a flush. It is used only to measure that wait.
     flush_requested_at: Option<MonoMillis>,
     /// Whether the log's producer state may include producers from a mirror's source cluster.
     may_have_foreign_producers: bool,
-    /// The producer state of the records in tiered storage. A follower keeps it here until its local log start has reached the end of
-    /// those records, and then merges it into the log's own producer state.
+    /// The producer state of the records in tiered storage. A follower keeps it here until its
+    /// local log start has reached the end of those records, and then merges it into the log's own
+    /// producer state.
     earlier_producers: Option<Box<ProducerStates>>,
     producer_accounting: ProducerIdAccounting,
     /// Shared with the guards of batches, which report failures from any thread.
@@ -197,11 +215,13 @@ pub(crate) struct Driver {
     last_fetches: Arc<LastFetches>,
 }
 
-/// The working state of the current turn, which handles one group of queued events. It is kept between turns to reuse its allocations.
+/// The working state of the current turn, which handles one group of queued events. It is kept
+/// between turns to reuse its allocations.
 #[derive(Debug, Default)]
 struct TurnState {
     effects: Effects,
-    /// The batch about which the state machine is deciding. It is taken from here if it may be appended.
+    /// The batch about which the state machine is deciding. It is taken from here if it may be
+    /// appended.
     offered: Option<Batch>,
     appends: Vec<PendingAppend>,
     answers: Vec<(RequestTicket, Result<RequestOutcome, RequestError>)>,
@@ -310,13 +330,16 @@ impl Driver {
             Event::AssignRole(role) => self.assign_role(now, role),
             Event::FollowerFetch(fetch) => {
                 self.last_fetches.record_fetch(fetch.follower, now);
-                // Invariant R12: ignore the fetch if the follower's log starts later than this leader's log, and so lacks records that
-                // the leader still has. If those records have expired, the leader first tries to delete them too.
+                // Invariant R12: ignore the fetch if the follower's log starts later than this
+                // leader's log, and so lacks records that the leader still has. If those records
+                // have expired, the leader first tries to delete them too.
                 if self.expiry_leaves_records_below(now, fetch.log_start) {
                     return;
                 }
-                // An old fetch that arrives late, for example from an abandoned connection, can lower the follower's recorded progress.
-                // In that case mark the partition as changed, so that the follower's fetch session reports the current fetch offset again.
+                // An old fetch that arrives late, for example from an abandoned connection, can
+                // lower the follower's recorded progress. In that case mark the partition as
+                // changed, so that the follower's fetch session reports the current fetch offset
+                // again.
                 self.turn.is_changed |= self.core.would_lower_progress(&fetch);
                 self.run_state_machine(now, effect::Event::FollowerFetch(fetch));
             }
@@ -378,8 +401,9 @@ impl Driver {
         if self.must_hold(now, &request) {
             return self.held.get_or_insert_default().add(now, request);
         }
-        // If the log cannot be opened or created, report a storage error rather than "not the leader". The latter would only make the
-        // client refresh its metadata and come straight back to this broker.
+        // If the log cannot be opened or created, report a storage error rather than "not the
+        // leader". The latter would only make the client refresh its metadata and come straight
+        // back to this broker.
         let is_unavailable = match &self.log {
             Log::Unavailable => matches!(self.pending_role, Some(AssignedRole::Lead(_))),
             Log::Unwritten(_) => request.is_produce() && self.is_leader(),
@@ -438,8 +462,8 @@ impl Driver {
         matches!(self.core.role_state(), RoleState::Leads(_))
     }
 
-    /// Starts creating the log if this broker leads and the log does not exist. A replica that does not lead refuses clients' writes, so it
-    /// creates no log here.
+    /// Starts creating the log if this broker leads and the log does not exist. A replica that does
+    /// not lead refuses clients' writes, so it creates no log here.
     fn create_log_if_leader(&mut self, now: MonoMillis) {
         if self.is_leader() {
             self.start_creating_log_if_due(now);
@@ -461,8 +485,9 @@ impl Driver {
         for effect in effects.drain(..) {
             self.execute_effect(now, effect);
         }
-        // Put the empty vector back to reuse its allocation. This overwrites no pending effect: if `execute_effect` has called this
-        // function again, that inner call has already executed all its effects.
+        // Put the empty vector back to reuse its allocation. This overwrites no pending effect: if
+        // `execute_effect` has called this function again, that inner call has already executed all
+        // its effects.
         self.turn.effects = effects;
     }
 
@@ -490,13 +515,13 @@ impl Driver {
                 self.turn.is_changed = true;
                 self.may_have_foreign_producers = true;
                 if let Some(epoch) = self.core.policy().epoch_to_record(leader_epoch) {
-                    // `assign_epoch` fails if the log has a later epoch. `enforce_invariants` then stops the replica (invariant
-                    // R5).
+                    // `assign_epoch` fails if the log has a later epoch. `enforce_invariants` then
+                    // stops the replica (invariant R5).
                     self.with_log(|log| _ = log.assign_epoch(epoch));
                 }
             }
-            // The result is not needed: `remove_records` handles a permanent failure, and a later fetch retries a failed
-            // truncation.
+            // The result is not needed: `remove_records` handles a permanent failure, and a later
+            // fetch retries a failed truncation.
             Effect::Remove(removal) => drop(self.remove_records(now, &removal)),
             Effect::ProposeIsr {
                 leader_epoch,
@@ -506,7 +531,8 @@ impl Driver {
                 let Some(replica) = self.replica.upgrade() else {
                     return;
                 };
-                // The send fails only during a shutdown, when the task that forwards proposals has exited.
+                // The send fails only during a shutdown, when the task that forwards proposals has
+                // exited.
                 let _ = self.proposals.send(IsrProposal {
                     key: replica.key(),
                     leader_epoch,

@@ -1,7 +1,8 @@
 //! The messages between this broker's follower replicas and the fetchers.
 //!
-//! A metadata change produces a `FetchOrder`, which tells a fetcher to fetch a partition from its leader. The fetcher reads the next fetch
-//! offset from the replica's published state (`View`), and passes the leader's response to the replica.
+//! A metadata change produces a `FetchOrder`, which tells a fetcher to fetch a partition from its
+//! leader. The fetcher reads the next fetch offset from the replica's published state (`View`), and
+//! passes the leader's response to the replica.
 //!
 //! A delayed `Follow` order or response is harmless, because it carries its leader epoch.
 
@@ -29,7 +30,8 @@ pub enum FetchOrder {
         /// Whether this replica is in the ISR, so that producers wait for it.
         is_in_sync: bool,
     },
-    /// Stop fetching, because this broker now leads the partition, the partition has no leader, or the replica was removed.
+    /// Stop fetching, because this broker now leads the partition, the partition has no leader, or
+    /// the replica was removed.
     Stop(ReplicaKey),
 }
 
@@ -50,7 +52,8 @@ pub fn queue() -> (FetchOrders, mpsc::UnboundedReceiver<FetchOrder>) {
 pub struct FromLeader {
     /// The leader epoch in the fetch request.
     pub leader_epoch: LeaderEpoch,
-    /// The offset from which the leader read. The follower applies the response only if its log ends there.
+    /// The offset from which the leader read. The follower applies the response only if its log
+    /// ends there.
     pub offset: Offset,
     /// The content of the response.
     pub answer: Answer,
@@ -73,12 +76,14 @@ pub enum Answer {
         /// The end offset of `epoch` in the leader's log.
         end: Offset,
     },
-    /// The follower's log end offset is outside the leader's local log. This variant is also used to make the follower jump ahead to
-    /// `start`, past records that are in tiered storage.
+    /// The follower's log end offset is outside the leader's local log. This variant is also used
+    /// to make the follower jump ahead to `start`, past records that are in tiered storage.
     OutOfRange {
-        /// The leader's log start. If the follower skips tiered records, this is the offset at which it continues.
+        /// The leader's log start. If the follower skips tiered records, this is the offset at
+        /// which it continues.
         start: Offset,
-        /// The leader's log end offset. If this answer tells the follower to skip the records in tiered storage, it equals `start` instead.
+        /// The leader's log end offset. If this answer tells the follower to skip the records in
+        /// tiered storage, it equals `start` instead.
         end: Offset,
     },
 }

@@ -1,9 +1,11 @@
 //! The flow control between a follower and its leader (decision 0013).
 
-/// The flow-control window: how much a follower allows its leader to send without an acknowledgement.
+/// The flow-control window: how much a follower allows its leader to send without an
+/// acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// How many fetches may wait at the leader. If there are more, the oldest one is answered without waiting for records.
+    /// How many fetches may wait at the leader. If there are more, the oldest one is answered
+    /// without waiting for records.
     pub fetch_count: u32,
     /// The leader starts no further response while this many bytes of records are in flight.
     pub bytes: u32,

@@ -1,8 +1,9 @@
 //! The ISR changes that leaders propose to the controller, and the controller's answers.
 //!
-//! - An active leader has at most one pending proposal. After an ambiguous answer, the proposal stays pending until the metadata or another
-//!   answer resolve it.
-//! - A retried proposal carries the original epochs, so the controller never applies a proposal twice.
+//! - An active leader has at most one pending proposal. After an ambiguous answer, the proposal
+//!   stays pending until the metadata or another answer resolve it.
+//! - A retried proposal carries the original epochs, so the controller never applies a proposal
+//!   twice.
 
 use ottla_metadata::{BrokerEpoch, BrokerId, PartitionEpoch};
 use ottla_storage::LeaderEpoch;
@@ -17,10 +18,11 @@ pub struct IsrProposal {
     pub key: ReplicaKey,
     /// The leader epoch of the proposing leader.
     pub leader_epoch: LeaderEpoch,
-    /// The partition epoch that the leader knows. The controller refuses the proposal if its own partition epoch differs.
+    /// The partition epoch that the leader knows. The controller refuses the proposal if its own
+    /// partition epoch differs.
     pub partition_epoch: PartitionEpoch,
-    /// The proposed members, each with the broker epoch of its last fetch, or `None` if that is unknown. The task that sends the proposal
-    /// fills in the leader's own broker epoch.
+    /// The proposed members, each with the broker epoch of its last fetch, or `None` if that is
+    /// unknown. The task that sends the proposal fills in the leader's own broker epoch.
     pub isr: Vec<(BrokerId, Option<BrokerEpoch>)>,
 }
 
@@ -42,10 +44,12 @@ pub enum IsrAnswer {
     Ambiguous,
 }
 
-/// The sending end of the queue of ISR proposals. It needs no limit, because a leader proposes again only after an answer or new metadata.
+/// The sending end of the queue of ISR proposals. It needs no limit, because a leader proposes
+/// again only after an answer or new metadata.
 pub type IsrProposals = mpsc::UnboundedSender<IsrProposal>;
 
-/// Creates the queue that carries leaders' ISR proposals to the task that sends them to the controller.
+/// Creates the queue that carries leaders' ISR proposals to the task that sends them to the
+/// controller.
 #[expect(
     clippy::disallowed_methods,
     reason = "bounded by the partitions, each of which has at most one proposal on its way"

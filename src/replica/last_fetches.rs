@@ -1,7 +1,8 @@
 //! Records when each follower last sent this broker a fetch for any partition.
 //!
-//! An incremental fetch does not list idle partitions, which implies that the follower's offsets in them are unchanged. A follower that
-//! was caught up in such a partition was therefore still caught up at its last fetch. The leader uses that time once the log grows again.
+//! An incremental fetch does not list idle partitions, which implies that the follower's offsets in
+//! them are unchanged. A follower that was caught up in such a partition was therefore still caught
+//! up at its last fetch. The leader uses that time once the log grows again.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -10,8 +11,8 @@ use ottla_metadata::BrokerId;
 use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;
 
-/// The maximum number of tracked followers. A limit is needed because broker ids come from the network. When the limit is exceeded, the
-/// follower that has been silent the longest is dropped.
+/// The maximum number of tracked followers. A limit is needed because broker ids come from the
+/// network. When the limit is exceeded, the follower that has been silent the longest is dropped.
 const TRACKED_FOLLOWERS_MAX: usize = 4096;
 
 #[derive(Debug, Default)]

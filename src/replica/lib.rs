@@ -1,9 +1,12 @@
 //! The replicas of partitions on this broker.
 //!
-//! Each replica has a state machine that makes its decisions (`core`), and a `driver` that applies those decisions to the log.
+//! Each replica has a state machine that makes its decisions (`core`), and a `driver` that applies
+//! those decisions to the log.
 //!
-//! - All events of a partition go through one queue, which one thread at a time processes (`combining`).
-//! - Readers take no lock. They use the partition's *view*, an immutable state which the driver publishes after changes.
+//! - All events of a partition go through one queue, which one thread at a time processes
+//!   (`combining`).
+//! - Readers take no lock. They use the partition's *view*, an immutable state which the driver
+//!   publishes after changes.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
@@ -82,7 +85,8 @@ pub struct ReplicaKey {
     pub partition: PartitionIndex,
 }
 
-/// The pause after a failed attempt to open or create a log. Without this pause, waiting requests would retry continuously.
+/// The pause after a failed attempt to open or create a log. Without this pause, waiting requests
+/// would retry continuously.
 pub const OPEN_PAUSE: Duration = Duration::from_secs(1);
 
 /// Why a log is not open.
@@ -90,7 +94,8 @@ pub const OPEN_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) enum OpenFailure {
     /// The log is waiting for its recovery scan. An event will announce the end of that scan.
     Unrecovered,
-    /// A temporary failure, such as a full disk or an earlier topic's log at the same path. A retry may succeed.
+    /// A temporary failure, such as a full disk or an earlier topic's log at the same path. A retry
+    /// may succeed.
     Unavailable,
     /// The log or its directory is offline until the process restarts.
     Offline,
@@ -121,7 +126,8 @@ pub struct Replica {
     /// Whether this replica is already in the replica worker's queue.
     is_queued_for_worker: AtomicBool,
     is_open_requested: AtomicBool,
-    /// Whether expired producers may still be waiting for removal. They are removed in several steps, and the last step clears this flag.
+    /// Whether expired producers may still be waiting for removal. They are removed in several
+    /// steps, and the last step clears this flag.
     is_expiring_producers: AtomicBool,
     /// The earliest time for another attempt to open the log, in monotonic milliseconds.
     no_open_before: AtomicU64,
@@ -130,7 +136,8 @@ pub struct Replica {
     /// The directory that has the log, or in which the log will be created.
     directory: Mutex<Option<DirectoryId>>,
     damage_state: Mutex<repair::DamageState>,
-    /// Whether synced records may be missing at the log's end, because its recovery could not distinguish damage from an incomplete write.
+    /// Whether synced records may be missing at the log's end, because its recovery could not
+    /// distinguish damage from an incomplete write.
     is_in_doubt: AtomicBool,
     /// Whether the topic was deleted but is kept for a restore, so that its log must stay on disk.
     is_kept: AtomicBool,
@@ -205,7 +212,8 @@ impl Replica {
         &self.traffic
     }
 
-    /// Returns the latest view of the partition. This is cheap, but the guard should not be held for long.
+    /// Returns the latest view of the partition. This is cheap, but the guard should not be held
+    /// for long.
     pub fn view(&self) -> arc_swap::Guard<Arc<View>> {
         self.published.load()
     }
@@ -215,8 +223,8 @@ impl Replica {
         arc_swap::Guard::into_inner(self.published.load())
     }
 
-    /// Notifies `watcher` of changes to the partition, until the returned guard is dropped. Call `view` after this call, so that no change
-    /// is missed.
+    /// Notifies `watcher` of changes to the partition, until the returned guard is dropped. Call
+    /// `view` after this call, so that no change is missed.
     pub fn watch(self: &Arc<Self>, watcher: Arc<dyn Watch>) -> Watching {
         let id = self.published.add_watcher(watcher);
         Watching {
@@ -225,8 +233,8 @@ impl Replica {
         }
     }
 
-    /// Submits a request and processes the partition's queue. If the queue is full, returns `Pending` and wakes `waker` when there may be
-    /// room.
+    /// Submits a request and processes the partition's queue. If the queue is full, returns
+    /// `Pending` and wakes `waker` when there may be room.
     pub fn poll_submit(&self, submission: &mut Submission, waker: &Waker) -> Poll<()> {
         let size = match &submission.0 {
             Some(Event::Request(request)) => request.size(),
@@ -238,13 +246,15 @@ impl Replica {
         submitted
     }
 
-    /// Reports that a batch of any producer may have failed. A batch with an [`OrderGuard`](request::OrderGuard) needs no such report.
+    /// Reports that a batch of any producer may have failed. A batch with an
+    /// [`OrderGuard`](request::OrderGuard) needs no such report.
     pub fn report_unsubmitted_batch(&self) {
         self.first_batches.lock().on_failure(self.clock.mono());
     }
 
-    /// Starts opening the log if it is closed. If the attempt fails with a temporary error, the replica's watchers are not notified.
-    /// A caller that waits for the log must therefore call this again periodically.
+    /// Starts opening the log if it is closed. If the attempt fails with a temporary error, the
+    /// replica's watchers are not notified. A caller that waits for the log must therefore call
+    /// this again periodically.
     pub fn ask_open(&self) {
         if self.is_open_requested.load(Ordering::Acquire)
             || self.clock.mono().as_millis() < self.no_open_before.load(Ordering::Relaxed)
@@ -263,7 +273,8 @@ impl Replica {
         self.is_open_requested.store(false, Ordering::Release);
     }
 
-    /// Queues a `Resume` event, which makes the driver process the requests that have been waiting for the log.
+    /// Queues a `Resume` event, which makes the driver process the requests that have been waiting
+    /// for the log.
     fn queue_resume_event(&self) {
         self.lock.complete(Event::Resume);
     }
@@ -287,7 +298,8 @@ impl Replica {
         *self.directory.lock() = Some(directory);
     }
 
-    /// The directory that has the log, or in which it will be created. `None` until a directory has been chosen.
+    /// The directory that has the log, or in which it will be created. `None` until a directory has
+    /// been chosen.
     pub fn directory(&self) -> Option<DirectoryId> {
         *self.directory.lock()
     }
@@ -297,7 +309,8 @@ impl Replica {
         self.post_event(Event::CreateLog);
     }
 
-    /// Takes the log from the driver for a move to another directory. Returns `None` if the log is not available now.
+    /// Takes the log from the driver for a move to another directory. Returns `None` if the log is
+    /// not available now.
     pub(crate) fn take_log_for_move(&self) -> Option<PartitionLog> {
         let (log, taken) = mpsc::sync_channel(1);
         self.post_event(Event::HandOutLog(log));
@@ -309,7 +322,8 @@ impl Replica {
         self.post_event(Event::Opened(Box::new(result)));
     }
 
-    /// Passes the result of reopening the log after a repair to the driver. `is_done` says whether the repair succeeded.
+    /// Passes the result of reopening the log after a repair to the driver. `is_done` says whether
+    /// the repair succeeded.
     pub(crate) fn post_repair_result(&self, result: Result<OpenedLog, OpenFailure>, is_done: bool) {
         self.post_event(Event::Repaired(Box::new(result), is_done));
     }
@@ -319,14 +333,16 @@ impl Replica {
         self.post_event(Event::AssignRole(role));
     }
 
-    /// Reports a follower's fetch offset to this leader. Call it from a data core, because it also processes queued client requests.
+    /// Reports a follower's fetch offset to this leader. Call it from a data core, because it also
+    /// processes queued client requests.
     pub fn follower_fetched(&self, fetch: FollowerFetch) {
         self.follower_ends.record_fetch(&fetch);
         self.lock.complete(Event::FollowerFetch(fetch));
         self.lock.run();
     }
 
-    /// Applies the leader's fetch response to this follower. When this returns, `Replica::view` shows the result.
+    /// Applies the leader's fetch response to this follower. When this returns, `Replica::view`
+    /// shows the result.
     pub fn leader_said(&self, answer: FromLeader) {
         self.lock.complete(Event::FromLeader(Box::new(answer)));
         if self.lock.run_completions_blocking() {
@@ -334,14 +350,16 @@ impl Replica {
         }
     }
 
-    /// Queues the controller's answer to an ISR proposal for the replica worker. The answer is not processed here, because the caller runs
-    /// on the Raft quorum's thread, which must not be delayed.
+    /// Queues the controller's answer to an ISR proposal for the replica worker. The answer is not
+    /// processed here, because the caller runs on the Raft quorum's thread, which must not be
+    /// delayed.
     pub(crate) fn queue_isr_answer(&self, proposed_at: PartitionEpoch, answer: IsrAnswer) {
         self.lock.complete(Event::IsrAnswered(proposed_at, answer));
         self.queue_for_worker();
     }
 
-    /// Tells a leader that the follower is no longer allowed in the ISR, for example because it was fenced or is shutting down.
+    /// Tells a leader that the follower is no longer allowed in the ISR, for example because it was
+    /// fenced or is shutting down.
     pub(crate) fn report_ineligible_follower(&self, follower: BrokerId, since: ImageVersion) {
         if matches!(**self.view(), View::Led(_)) {
             self.post_event(Event::FollowerGone(follower, since));
@@ -356,7 +374,8 @@ impl Replica {
         self.post_event(Event::Chore(chore));
     }
 
-    /// Whether [`Self::attend`] may have done only part of the work, and should be called again after a pause.
+    /// Whether [`Self::attend`] may have done only part of the work, and should be called again
+    /// after a pause.
     pub fn has_more_of(&self, chore: Chore) -> bool {
         chore == Chore::ExpireProducers && self.is_expiring_producers.load(Ordering::Acquire)
     }
@@ -384,14 +403,15 @@ impl Replica {
         self.post_event(Event::Log(event));
     }
 
-    /// Times out the requests whose deadlines have passed. The calling thread may also process queued client requests, so call this only
-    /// from a data core.
+    /// Times out the requests whose deadlines have passed. The calling thread may also process
+    /// queued client requests, so call this only from a data core.
     pub fn tick(&self) {
         self.lock.complete(Event::Tick);
         self.lock.run();
     }
 
-    /// Runs the periodic retention check now, even if the log is closed. Does nothing if the replica is offline or deleted.
+    /// Runs the periodic retention check now, even if the log is closed. Does nothing if the
+    /// replica is offline or deleted.
     pub fn retain(&self) {
         let is_over = matches!(
             **self.view(),
@@ -402,7 +422,8 @@ impl Replica {
         }
     }
 
-    /// Removes a limited number of expired producers. Does nothing for a closed log, which has no producer state in memory.
+    /// Removes a limited number of expired producers. Does nothing for a closed log, which has no
+    /// producer state in memory.
     pub fn expire_producers(&self) {
         if matches!(**self.view(), View::Led(_) | View::Followed(_)) {
             self.attend(Chore::ExpireProducers);
@@ -426,10 +447,12 @@ impl Replica {
         Some(producers)
     }
 
-    /// The offsets that await a flush. `None` if the log is not open, or if the replica acknowledges records without flushing them.
+    /// The offsets that await a flush. `None` if the log is not open, or if the replica
+    /// acknowledges records without flushing them.
     pub async fn unflushed_offsets(&self) -> Option<Range<Offset>> {
         let (to, offsets) = tokio::sync::oneshot::channel();
-        // The caller runs on the quorum's thread, which must not process the partition's other events.
+        // The caller runs on the quorum's thread, which must not process the partition's other
+        // events.
         self.lock.complete(Event::Unflushed(to));
         self.queue_for_worker();
         offsets.await.ok().flatten()
@@ -440,7 +463,8 @@ impl Replica {
         self.post_event(Event::Offline);
     }
 
-    /// Stops the replica permanently. Further requests get `refusal`, and `eviction` determines what happens to the log.
+    /// Stops the replica permanently. Further requests get `refusal`, and `eviction` determines
+    /// what happens to the log.
     pub(crate) fn evict(&self, eviction: WholeLogRemoval, refusal: Refusal) {
         self.post_event(Event::Evict(eviction, refusal));
     }
@@ -450,8 +474,8 @@ impl Replica {
         self.post_event(Event::Close(closing));
     }
 
-    /// Queues an event, and processes it if the lock is free. Queued client requests are left to the replica worker, because the caller may
-    /// be a thread that must not spend time on appends.
+    /// Queues an event, and processes it if the lock is free. Queued client requests are left to
+    /// the replica worker, because the caller may be a thread that must not spend time on appends.
     fn post_event(&self, event: Event) {
         self.lock.complete(event);
         if self.lock.run_completions() {
@@ -471,10 +495,11 @@ impl Replica {
         }
     }
 
-    /// Processes at most `turn_count` turns. If work remains, the replica goes to the back of the replica worker's queue.
+    /// Processes at most `turn_count` turns. If work remains, the replica goes to the back of the
+    /// replica worker's queue.
     pub fn work_for(&self, turn_count: usize) {
-        // Clear the flag before reading the event queue. From now on, any thread that leaves events unprocessed adds this replica to the
-        // worker's queue again.
+        // Clear the flag before reading the event queue. From now on, any thread that leaves events
+        // unprocessed adds this replica to the worker's queue again.
         self.is_queued_for_worker.store(false, Ordering::Release);
         if self.lock.run_for(turn_count) {
             self.queue_for_worker();

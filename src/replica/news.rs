@@ -1,12 +1,15 @@
-//! Tells a reader which of its many partitions have changed, so that it never has to check the others.
+//! Tells a reader which of its many partitions have changed, so that it never has to check the
+//! others.
 //!
-//! The partitions' writers add their changes to the reader's list. Each change has a *weight*, such as the number of new bytes.
+//! The partitions' writers add their changes to the reader's list. Each change has a *weight*, such
+//! as the number of new bytes.
 //!
-//! - A change stays listed until the reader takes it. A reader that takes the list and then reads the partitions misses nothing, because a
-//!   change becomes visible before it is listed.
+//! - A change stays listed until the reader takes it. A reader that takes the list and then reads
+//!   the partitions misses nothing, because a change becomes visible before it is listed.
 //! - A waiting reader is woken when the total weight of the listed changes reaches its threshold.
-//! - A reader can disappear without notice, as the client of a fetch session does. If too many changes accumulate while the reader is not
-//!   waiting, the list is *abandoned*. Writers then stop adding to it, and a returning reader must check all its partitions.
+//! - A reader can disappear without notice, as the client of a fetch session does. If too many
+//!   changes accumulate while the reader is not waiting, the list is *abandoned*. Writers then stop
+//!   adding to it, and a returning reader must check all its partitions.
 //!
 //! This file imports nothing of the crate, because the loom tests compile it by itself.
 
@@ -19,7 +22,8 @@ use loom::sync::{Mutex, MutexGuard};
 #[cfg(not(loom))]
 use std::sync::{Mutex, MutexGuard};
 
-/// The list of partitions that have changed since one reader last took the list. `K` is the reader's key for a partition.
+/// The list of partitions that have changed since one reader last took the list. `K` is the
+/// reader's key for a partition.
 #[derive(Debug)]
 pub struct News<K>(Mutex<ChangeListState<K>>);
 
@@ -27,19 +31,22 @@ pub struct News<K>(Mutex<ChangeListState<K>>);
 struct ChangeListState<K> {
     changed: BTreeSet<K>,
     weight: u64,
-    /// The waiting reader's waker and threshold. The reader is woken when `weight`, the total size of the listed changes, reaches the
-    /// threshold.
+    /// The waiting reader's waker and threshold. The reader is woken when `weight`, the total size
+    /// of the listed changes, reaches the threshold.
     waiting: Option<(Waker, u64)>,
-    /// The number of further changes that the list accepts while the reader is not waiting. `None` once the list is abandoned.
+    /// The number of further changes that the list accepts while the reader is not waiting. `None`
+    /// once the list is abandoned.
     changes_until_abandoned: Option<usize>,
 }
 
-/// The list has stopped recording changes, because its reader was inactive for too long. The reader has to create a new list.
+/// The list has stopped recording changes, because its reader was inactive for too long. The reader
+/// has to create a new list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Abandoned;
 
 impl<K: Ord> News<K> {
-    /// Creates an empty list. If more than `patience` changes accumulate while the reader is not waiting, the list stops recording.
+    /// Creates an empty list. If more than `patience` changes accumulate while the reader is not
+    /// waiting, the list stops recording.
     pub fn new(patience: usize) -> Self {
         Self(Mutex::new(ChangeListState {
             changed: BTreeSet::new(),
@@ -49,11 +56,13 @@ impl<K: Ord> News<K> {
         }))
     }
 
-    /// Adds the partition `key` to the reader's list of changed partitions. `weight` is the size of the change, such as the number of
-    /// new bytes. Wakes the reader once the total weight reaches the amount that it is waiting for.
+    /// Adds the partition `key` to the reader's list of changed partitions. `weight` is the size of
+    /// the change, such as the number of new bytes. Wakes the reader once the total weight reaches
+    /// the amount that it is waiting for.
     ///
     /// # Errors
-    /// Fails if the list has stopped recording because its reader was inactive for too long. The caller need not report further changes.
+    /// Fails if the list has stopped recording because its reader was inactive for too long. The
+    /// caller need not report further changes.
     pub fn note(&self, key: K, weight: u64) -> Result<(), Abandoned> {
         let mut state = self.lock_state();
         if state.waiting.is_none() {
@@ -75,8 +84,8 @@ impl<K: Ord> News<K> {
 
     /// Removes and returns the changed partitions, and cancels the reader's wait.
     ///
-    /// `patience` is how many further changes the list accepts while the reader is not waiting. Beyond that number, the list assumes that
-    /// the reader has gone, and stops recording.
+    /// `patience` is how many further changes the list accepts while the reader is not waiting.
+    /// Beyond that number, the list assumes that the reader has gone, and stops recording.
     ///
     /// # Errors
     /// Fails if the list has stopped recording, which is permanent.
@@ -87,8 +96,9 @@ impl<K: Ord> News<K> {
         Ok(std::mem::take(&mut state.changed))
     }
 
-    /// Returns `Ready` once the changes since the last [`News::take`] have a total weight (such as a number of new bytes) of at least
-    /// `wanted`. Also returns `Ready` if changes are no longer being recorded, because the reader was inactive for too long.
+    /// Returns `Ready` once the changes since the last [`News::take`] have a total weight (such as
+    /// a number of new bytes) of at least `wanted`. Also returns `Ready` if changes are no longer
+    /// being recorded, because the reader was inactive for too long.
     pub fn poll_weight(&self, wanted: u64, waker: &Waker) -> Poll<()> {
         let mut state = self.lock_state();
         if state.weight >= wanted || state.changes_until_abandoned.is_none() {

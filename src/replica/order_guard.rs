@@ -1,4 +1,5 @@
-//! The guard that travels with a batch, and keeps its producer's later batches from overtaking it if it fails (decision 0058).
+//! The guard that travels with a batch, and keeps its producer's later batches from overtaking it
+//! if it fails (decision 0058).
 
 use std::sync::Weak;
 
@@ -7,8 +8,8 @@ use ottla_storage::producer_state::ProducerAppend;
 
 use super::Replica;
 
-/// Subjects a batch to the leader's check of unknown producers. Dropping the guard reports that the batch has failed, so it must be
-/// dropped before the client's next batch is appended.
+/// Subjects a batch to the leader's check of unknown producers. Dropping the guard reports that the
+/// batch has failed, so it must be dropped before the client's next batch is appended.
 #[derive(Debug)]
 pub struct OrderGuard {
     /// `None` once the guard is disarmed.

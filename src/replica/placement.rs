@@ -1,7 +1,8 @@
 //! Collects the replicas whose directories may have to be reported to the controller.
 //!
 //! - The set is bounded, because it lists each replica at most once.
-//! - The set stores only the replica's key. The reporting task looks up the current directory when it builds its report.
+//! - The set stores only the replica's key. The reporting task looks up the current directory when
+//!   it builds its report.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,8 @@ use tokio::sync::Notify;
 
 use super::ReplicaKey;
 
-/// The replicas whose actual data directory may differ from their directory in the metadata. One task reports them to the controller.
+/// The replicas whose actual data directory may differ from their directory in the metadata. One
+/// task reports them to the controller.
 #[derive(Debug, Default)]
 pub struct InDoubt {
     keys: Mutex<BTreeSet<ReplicaKey>>,
@@ -32,7 +34,8 @@ impl InDoubt {
         std::mem::take(&mut *self.keys.lock())
     }
 
-    /// Waits until a replica is added to the set. Returns at once if a replica was added since this method last returned.
+    /// Waits until a replica is added to the set. Returns at once if a replica was added since this
+    /// method last returned.
     pub async fn noted(&self) {
         self.noted.notified().await;
     }

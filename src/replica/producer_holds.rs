@@ -1,11 +1,13 @@
-//! Attributes a partition's producer ids to the clients that created them, and reports the counts to `Holdings`, which tracks each
-//! client's use of resources.
+//! Attributes a partition's producer ids to the clients that created them, and reports the counts
+//! to `Holdings`, which tracks each client's use of resources.
 //!
-//! The log does not record which client created an id. This module therefore *charges* each new id to its client when the id is
-//! created, and drops the charge after about `producer.id.expiration.ms`.
+//! The log does not record which client created an id. This module therefore *charges* each new id
+//! to its client when the id is created, and drops the charge after about
+//! `producer.id.expiration.ms`.
 //!
-//! Both leaders and followers also report the total number of ids in the log's producer state. The part of that total that is not
-//! charged to any client is reported under a placeholder, the "unknown client".
+//! Both leaders and followers also report the total number of ids in the log's producer state. The
+//! part of that total that is not charged to any client is reported under a placeholder, the
+//! "unknown client".
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,11 +18,12 @@ use ottla_telemetry::holdings::{Hold, Holder, Holdings, Kind, Refusal, Size};
 
 /// The estimated memory use of one producer's state in one partition.
 const ESTIMATED_BYTES_PER_PRODUCER: u64 = 200;
-/// The producer ids that a client creates within one time interval are counted in one entry. An interval lasts
-/// `producer.id.expiration.ms` divided by this number.
+/// The producer ids that a client creates within one time interval are counted in one entry. An
+/// interval lasts `producer.id.expiration.ms` divided by this number.
 const INTERVALS_PER_EXPIRATION: u32 = 8;
-/// New producer ids are counted in `charges`, in entries per client and time interval. To count an id, `attribute_new_id_to_client` looks
-/// for a matching entry among this many recent entries, and creates one if it finds none.
+/// New producer ids are counted in `charges`, in entries per client and time interval. To count an
+/// id, `attribute_new_id_to_client` looks for a matching entry among this many recent entries, and
+/// creates one if it finds none.
 const RECENT_ENTRIES_SEARCHED_MAX: usize = 64;
 /// The maximum number of entries that one call of `expire` removes from `charges`.
 const ENTRIES_EXPIRED_PER_CALL_MAX: usize = 10_000;
@@ -55,8 +58,8 @@ pub(crate) struct ProducerIdAccounting {
 }
 
 impl ProducerIdAccounting {
-    /// The number of this partition's producer ids that are included in the broker's accounting of client state (`Holdings`). This includes
-    /// ids whose client is unknown.
+    /// The number of this partition's producer ids that are included in the broker's accounting of
+    /// client state (`Holdings`). This includes ids whose client is unknown.
     pub(crate) fn id_count(&self) -> u64 {
         self.attributed_id_count
             + self
@@ -90,9 +93,10 @@ impl ProducerIdAccounting {
         }
     }
 
-    /// Stops charging clients for old producer ids. An entry of `charges` is dropped once `expiration` has passed since its
-    /// `interval_end`. One call drops at most `ENTRIES_EXPIRED_PER_CALL_MAX` entries.
-    /// Call [`Self::set_id_count`] afterwards, to account for the ids that are still in use.
+    /// Stops charging clients for old producer ids. An entry of `charges` is dropped once
+    /// `expiration` has passed since its `interval_end`. One call drops at most
+    /// `ENTRIES_EXPIRED_PER_CALL_MAX` entries. Call [`Self::set_id_count`] afterwards, to account
+    /// for the ids that are still in use.
     pub(crate) fn expire(&mut self, now: WallMillis, expiration: Duration) {
         let is_over = |charge: &&NewIdsOfClientInInterval| {
             charge.interval_end.saturating_add(expiration) <= now
@@ -104,9 +108,9 @@ impl ProducerIdAccounting {
         }
     }
 
-    /// Adjusts the memory accounting so that exactly `count` producer ids are charged. If clients are charged for more ids than that, the
-    /// oldest charges are dropped, because the oldest ids expire first. If for fewer, the rest is charged to the account for unknown
-    /// clients.
+    /// Adjusts the memory accounting so that exactly `count` producer ids are charged. If clients
+    /// are charged for more ids than that, the oldest charges are dropped, because the oldest ids
+    /// expire first. If for fewer, the rest is charged to the account for unknown clients.
     pub(crate) fn set_id_count(&mut self, count: u64, holdings: &Arc<Holdings>) {
         while self.attributed_id_count > count
             && let Some(oldest) = self.charges.front_mut()

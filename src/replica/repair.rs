@@ -1,11 +1,13 @@
 //! The interface through which replicas report their damage and repair each other.
 //!
-//! A damaged replica describes each *hole* (range of missing offsets) as a `Need`. Another replica, the *donor*, reads the missing records, and
-//! the damaged replica patches its log with them.
+//! A damaged replica describes each *hole* (range of missing offsets) as a `Need`. Another replica,
+//! the *donor*, reads the missing records, and the damaged replica patches its log with them.
 //!
-//! - Invariant R8: a damaged replica reports its damage to the controller, and cannot rejoin the ISR until it is repaired.
-//! - Records pass only between replicas that are *aligned* in the same leader epoch. The leader is always aligned. A follower is aligned
-//!   once the leader has confirmed that the follower's log is a prefix of its own. A patch therefore never mixes two histories.
+//! - Invariant R8: a damaged replica reports its damage to the controller, and cannot rejoin the
+//!   ISR until it is repaired.
+//! - Records pass only between replicas that are *aligned* in the same leader epoch. The leader is
+//!   always aligned. A follower is aligned once the leader has confirmed that the follower's log is
+//!   a prefix of its own. A patch therefore never mixes two histories.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -43,19 +45,22 @@ pub struct Condition {
     pub log_end: Offset,
     /// The ranges of offsets that the replica lacks because of damage, in ascending order.
     pub holes: Vec<Range<Offset>>,
-    /// Whether a segment has failed an integrity check, and its intact batches have not been copied to new segments yet.
+    /// Whether a segment has failed an integrity check, and its intact batches have not been copied
+    /// to new segments yet.
     pub is_suspect: bool,
     /// Whether synced records may be missing at the end of the log.
     pub is_in_doubt: bool,
-    /// Set if following the leader would truncate committed records. The value is the offset at which the replica refuses to truncate.
+    /// Set if following the leader would truncate committed records. The value is the offset at
+    /// which the replica refuses to truncate.
     pub conflict: Option<Offset>,
 }
 
 /// A range of missing records that a replica requests from the other replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Need {
-    /// The leader epoch in which the requesting replica's log is known to match the leader's log. Either the replica is the leader itself,
-    /// or its log was confirmed to be a prefix of the leader's.
+    /// The leader epoch in which the requesting replica's log is known to match the leader's log.
+    /// Either the replica is the leader itself, or its log was confirmed to be a prefix of the
+    /// leader's.
     pub leader_epoch: LeaderEpoch,
     /// The offsets that the replica lacks because of damage, or a part of them.
     pub offsets: Range<Offset>,
@@ -78,7 +83,8 @@ pub enum Lent {
     },
     /// The other replica also lacks the first part of the requested range.
     Lacks {
-        /// The end of the missing part: the next offset that the other replica has, or the end of the requested range if it has none.
+        /// The end of the missing part: the next offset that the other replica has, or the end of
+        /// the requested range if it has none.
         until: Offset,
     },
 }
@@ -86,30 +92,34 @@ pub enum Lent {
 /// What is known about the damage to a replica's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DamageState {
-    /// Whether the other fields are valid. Becomes true when the log is opened or turns out to have no files, and false again when the
-    /// replica stops.
+    /// Whether the other fields are valid. Becomes true when the log is opened or turns out to have
+    /// no files, and false again when the replica stops.
     pub(crate) is_known: bool,
     pub(crate) is_suspect: bool,
     pub(crate) holes: Vec<Range<Offset>>,
     pub(crate) conflict: Option<Offset>,
-    /// The leader epoch in which the leader has confirmed that this follower's log is a prefix of the leader's log.
+    /// The leader epoch in which the leader has confirmed that this follower's log is a prefix of
+    /// the leader's log.
     pub(crate) aligned: Option<LeaderEpoch>,
-    /// If the log was truncated because its last records were damaged, the log end offset before that truncation. The log counts as
-    /// possibly missing records until it reaches this offset again.
+    /// If the log was truncated because its last records were damaged, the log end offset before
+    /// that truncation. The log counts as possibly missing records until it reaches this offset
+    /// again.
     pub(crate) former_end: Offset,
-    /// Set while this follower fetches records again after truncating a damaged range at the end of its log.
+    /// Set while this follower fetches records again after truncating a damaged range at the end of
+    /// its log.
     pub(crate) refetch: Option<TailRefetchState>,
 }
 
-/// The state of a follower that has truncated a damaged range and is fetching those records again. Meanwhile the follower counts as
-/// damaged. Otherwise a delayed fetch from before the truncation could make the leader add the follower to the ISR.
+/// The state of a follower that has truncated a damaged range and is fetching those records again.
+/// Meanwhile the follower counts as damaged. Otherwise a delayed fetch from before the truncation
+/// could make the leader add the follower to the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TailRefetchState {
-    /// The leader epoch in which the follower truncated its log. In a later epoch this state is no longer needed, because the leader
-    /// then refuses any delayed fetch from before the truncation.
+    /// The leader epoch in which the follower truncated its log. In a later epoch this state is no
+    /// longer needed, because the leader then refuses any delayed fetch from before the truncation.
     pub(crate) leader_epoch: LeaderEpoch,
-    /// Whether the leader is known to have all the truncated records. If so, the follower must fetch up to its former log end. If not,
-    /// reaching the leader's high watermark is enough.
+    /// Whether the leader is known to have all the truncated records. If so, the follower must
+    /// fetch up to its former log end. If not, reaching the leader's high watermark is enough.
     pub(crate) was_aligned: bool,
 }
 
@@ -146,7 +156,8 @@ impl Replica {
         self.damage_state.lock()
     }
 
-    /// The state of the log, or `None` if the replica neither leads nor follows, for example because its log is closed.
+    /// The state of the log, or `None` if the replica neither leads nor follows, for example
+    /// because its log is closed.
     pub fn condition(&self) -> Option<Condition> {
         let view = self.view();
         let (leader_epoch, high_watermark, log) = match &**view {
@@ -175,20 +186,23 @@ impl Replica {
         })
     }
 
-    /// Whether the leader of `leader_epoch` has confirmed that this follower's log is a prefix of the leader's log.
+    /// Whether the leader of `leader_epoch` has confirmed that this follower's log is a prefix of
+    /// the leader's log.
     pub fn is_aligned_in(&self, leader_epoch: LeaderEpoch) -> bool {
         self.lock_damage_state().aligned == Some(leader_epoch)
     }
 
-    /// Returns the leader epoch and a view of this replica's log. Returns `None` unless this replica is the leader, or the current leader
-    /// has confirmed that this log agrees with its own.
+    /// Returns the leader epoch and a view of this replica's log. Returns `None` unless this
+    /// replica is the leader, or the current leader has confirmed that this log agrees with its
+    /// own.
     fn aligned_view(&self) -> Option<(LeaderEpoch, Arc<LogView>)> {
         match &**self.view() {
             View::Led(led) => Some((led.state.leader_epoch, led.log.clone())),
             View::Followed(followed)
                 if self.lock_damage_state().aligned == Some(followed.leader_epoch) =>
             {
-                // Load the view again. `followed` may date from before the truncation that made this log agree with the leader's log.
+                // Load the view again. `followed` may date from before the truncation that made
+                // this log agree with the leader's log.
                 let View::Followed(now) = &**self.view() else {
                     return None;
                 };
@@ -199,7 +213,8 @@ impl Replica {
         }
     }
 
-    /// Returns the missing ranges to request from other replicas now. Also makes the driver retry a postponed rewrite of a damaged segment.
+    /// Returns the missing ranges to request from other replicas now. Also makes the driver retry a
+    /// postponed rewrite of a damaged segment.
     pub fn needs(&self) -> Vec<Need> {
         let DamageState {
             is_suspect, holes, ..
@@ -219,18 +234,21 @@ impl Replica {
             .collect()
     }
 
-    /// Reads about `bytes_max` bytes to repair another replica. This may block on the disk. Returns `None` if the read fails, or if this
-    /// log is not known to match the leader's log in `need.leader_epoch`.
+    /// Reads about `bytes_max` bytes to repair another replica. This may block on the disk. Returns
+    /// `None` if the read fails, or if this log is not known to match the leader's log in
+    /// `need.leader_epoch`.
     pub fn lend(&self, need: &Need, bytes_max: u64) -> Option<Lent> {
         let (_, log) = self
             .aligned_view()
             .filter(|(epoch, _)| *epoch == need.leader_epoch)?;
-        // Make the read verify the records even if they were verified before, so that the repair does not copy damaged bytes.
+        // Make the read verify the records even if they were verified before, so that the repair
+        // does not copy damaged bytes.
         log.distrust();
         lend_from(&log, &need.offsets, bytes_max)
     }
 
-    /// Fills the first part of the missing range `need` with another replica's records. The returned channel reports whether this worked.
+    /// Fills the first part of the missing range `need` with another replica's records. The
+    /// returned channel reports whether this worked.
     pub fn patch(&self, need: Need, lent: Lent) -> oneshot::Receiver<bool> {
         let (done, answer) = oneshot::channel();
         self.post_event(Event::Repair(Box::new(RepairRequest::Patch {
@@ -241,8 +259,9 @@ impl Replica {
         answer
     }
 
-    /// Accepts the permanent loss of the offset ranges in `holes`, if this replica leads and lacks exactly those ranges. The returned
-    /// channel reports the skipped ranges, or an empty list on failure.
+    /// Accepts the permanent loss of the offset ranges in `holes`, if this replica leads and lacks
+    /// exactly those ranges. The returned channel reports the skipped ranges, or an empty list on
+    /// failure.
     pub fn skip(&self, holes: Vec<Range<Offset>>) -> oneshot::Receiver<Vec<Range<Offset>>> {
         let (done, answer) = oneshot::channel();
         self.post_event(Event::Repair(Box::new(RepairRequest::Skip { holes, done })));
@@ -250,7 +269,8 @@ impl Replica {
     }
 }
 
-/// Reads the records at `offsets` from `log` for another replica. Returns `None` if the log cannot be read.
+/// Reads the records at `offsets` from `log` for another replica. Returns `None` if the log cannot
+/// be read.
 pub fn lend_from(log: &LogView, offsets: &Range<Offset>, bytes_max: u64) -> Option<Lent> {
     if offsets.start < log.log_start() {
         return Some(Lent::Deleted {
@@ -289,8 +309,10 @@ pub fn lend_from(log: &LogView, offsets: &Range<Offset>, bytes_max: u64) -> Opti
     }
     // The read was empty, so the next batch ends beyond the requested range. There are two cases:
     //
-    // - The batch has no records, or it also starts beyond the range, as it can after compaction. Answer that the range holds no records.
-    // - Otherwise the batch straddles the range's end, and cannot be used for the repair. Answer that this replica lacks the range.
+    // - The batch has no records, or it also starts beyond the range, as it can after compaction.
+    //   Answer that the range holds no records.
+    // - Otherwise the batch straddles the range's end, and cannot be used for the repair. Answer
+    //   that this replica lacks the range.
     let next = read(0, Offset::MAX).ok()?.read_to_vec().ok()?;
     let next = *BatchView::parse(&next).ok()?.header();
     let is_empty = next.base_offset() >= offsets.end || next.record_count() == 0;
@@ -317,7 +339,8 @@ pub(crate) fn merge_adjacent_ranges(ranges: Vec<Range<Offset>>) -> Vec<Range<Off
 }
 
 impl Replicas {
-    /// The replicas that have a corrupt segment, lack records because of damage, or have committed records that their leader lacks.
+    /// The replicas that have a corrupt segment, lack records because of damage, or have committed
+    /// records that their leader lacks.
     pub fn damaged(&self) -> Vec<Arc<Replica>> {
         let keys = self.directory_manager().damaged.keys.lock().clone();
         keys.into_iter()
@@ -325,19 +348,21 @@ impl Replicas {
             .collect()
     }
 
-    /// Waits until the damage state of some replica changes. Returns at once if it has changed since the previous call returned.
-    /// Only one task may call this method.
+    /// Waits until the damage state of some replica changes. Returns at once if it has changed
+    /// since the previous call returned. Only one task may call this method.
     pub async fn damage_changed(&self) {
         self.directory_manager().damaged.changed.notified().await;
     }
 
-    /// The offset below which the cleaner has compacted the replica's log. This call does not open the log.
+    /// The offset below which the cleaner has compacted the replica's log. This call does not open
+    /// the log.
     pub fn cleaned_to(&self, replica: &Replica) -> Offset {
         let home = self.home_of(replica);
         let cleaned_to = home
             .map(|dir| dir.cleaned_to(log_key(replica.key())))
             .unwrap_or_default();
-        // Cap the result at the first offset that is missing because of damage. After the repair, compaction restarts from that offset.
+        // Cap the result at the first offset that is missing because of damage. After the repair,
+        // compaction restarts from that offset.
         replica
             .lock_damage_state()
             .holes

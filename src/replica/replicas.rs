@@ -1,7 +1,8 @@
-//! The set of this broker's replicas. Replicas are created, updated and removed in response to metadata changes.
+//! The set of this broker's replicas. Replicas are created, updated and removed in response to
+//! metadata changes.
 //!
-//! Lookups take no lock, and changes are made one at a time. Topics are identified by id, so a topic that is deleted and created again with
-//! the same name is a different topic.
+//! Lookups take no lock, and changes are made one at a time. Topics are identified by id, so a
+//! topic that is deleted and created again with the same name is a different topic.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -39,11 +40,12 @@ use super::view::View;
 use super::worker::WorkQueue;
 use super::{Replica, ReplicaKey};
 
-/// A copy-on-write map, in which a change copies only the chunks that it touches. It iterates in key order, which keeps the broker's
-/// behavior reproducible.
+/// A copy-on-write map, in which a change copies only the chunks that it touches. It iterates in
+/// key order, which keeps the broker's behavior reproducible.
 type ReplicasByKey = CowMap<ReplicaKey, Arc<Replica>>;
 
-/// The replicas by key. This map is created before the data directories, because each directory delivers its logs' events to the map.
+/// The replicas by key. This map is created before the data directories, because each directory
+/// delivers its logs' events to the map.
 #[derive(Debug, Default)]
 pub struct ReplicaMap {
     all: ArcSwap<ReplicasByKey>,
@@ -74,8 +76,9 @@ impl LogEvents for ReplicaMap {
             DirectoryEvent::Offline => {
                 let all = self.all();
                 let lost = all.iter().filter(|r| r.directory() == Some(directory));
-                // Taking a replica offline also reports that replica to the controller. Reporting only the failed directory is not
-                // enough, because the controller may not know yet which directory holds the replica.
+                // Taking a replica offline also reports that replica to the controller. Reporting
+                // only the failed directory is not enough, because the controller may not know yet
+                // which directory holds the replica.
                 lost.for_each(|replica| replica.take_offline());
                 self.directory_lost.notify_one();
             }
@@ -93,7 +96,8 @@ pub struct Outbound {
     pub isr_proposals: IsrProposals,
     /// The queue that tells the fetchers which partitions to start or stop fetching.
     pub fetch_orders: FetchOrders,
-    /// The queue of the replica worker, which processes the events that other threads have left unfinished.
+    /// The queue of the replica worker, which processes the events that other threads have left
+    /// unfinished.
     pub work: WorkQueue,
     /// The only source of time for the replicas.
     pub clock: Arc<dyn Clock>,
@@ -113,10 +117,11 @@ pub struct Replicas {
     storage: StorageConfig,
     lag_max: Duration,
     outbound: Outbound,
-    /// The `View` with which every new replica starts, and which refuses requests with `NotLeader`. All replicas share this one allocation,
-    /// to save memory on idle partitions.
+    /// The `View` with which every new replica starts, and which refuses requests with `NotLeader`.
+    /// All replicas share this one allocation, to save memory on idle partitions.
     unassigned: Arc<View>,
-    /// The settings that were last given to a replica. The next replica usually has equal settings, and then shares this allocation.
+    /// The settings that were last given to a replica. The next replica usually has equal settings,
+    /// and then shares this allocation.
     last_config: Mutex<Weak<PartitionConfig>>,
     pub(crate) schedule: Arc<PeriodicWorkSchedule>,
     last_fetches: Arc<LastFetches>,
@@ -147,13 +152,14 @@ impl Replicas {
         }
     }
 
-    /// Starts the recovery scans of the logs that were not closed cleanly. Each such partition waits for its own scan, while the other
-    /// partitions are served.
+    /// Starts the recovery scans of the logs that were not closed cleanly. Each such partition
+    /// waits for its own scan, while the other partitions are served.
     ///
     /// # Errors
     /// Fails if a thread cannot be started.
     pub fn recover(&self) -> std::io::Result<()> {
-        // The defaults suffice, because a scan uses a topic's settings only for the layout of the indexes.
+        // The defaults suffice, because a scan uses a topic's settings only for the layout of the
+        // indexes.
         let config = Arc::new(LogConfig::default());
         self.directories
             .all()
@@ -171,16 +177,16 @@ impl Replicas {
         self.map.all()
     }
 
-    /// The replicas for which a kind of periodic work is due. The caller must call [`Replica::attend`] on each, or the replica may never be
-    /// scheduled again.
+    /// The replicas for which a kind of periodic work is due. The caller must call
+    /// [`Replica::attend`] on each, or the replica may never be scheduled again.
     #[must_use]
     pub fn take_due(&self, chore: Chore) -> Vec<Arc<Replica>> {
         self.schedule
             .take_due_replicas(chore, self.outbound.clock.wall())
     }
 
-    /// Records the time of a follower's fetch. This keeps the follower caught up in every partition where it is in the ISR and its last
-    /// reported offset equals the leader's log end offset.
+    /// Records the time of a follower's fetch. This keeps the follower caught up in every partition
+    /// where it is in the ISR and its last reported offset equals the leader's log end offset.
     pub fn heard_from(&self, follower: BrokerId) {
         self.last_fetches
             .record_fetch(follower, self.outbound.clock.mono());
@@ -201,7 +207,8 @@ impl Replicas {
         self.directories.find_by_id(replica.directory()?)
     }
 
-    /// False if the directory has failed or its I/O hangs. Check this before querying the state of its logs, which can block during a hang.
+    /// False if the directory has failed or its I/O hangs. Check this before querying the state of
+    /// its logs, which can block during a hang.
     pub fn answers(&self, dir: &LogDir) -> bool {
         dir.failure().is_none() && dir.oldest_call_age() < self.storage.stall
     }
@@ -220,15 +227,17 @@ impl Replicas {
         self.directories.pending_directory_reports()
     }
 
-    /// Returns the directory id to report to the controller for a replica: the id of its data directory, or one of the special ids
-    /// `DIRECTORY_LOST` and `DIRECTORY_DAMAGED`. Returns `None` if there is nothing to report.
+    /// Returns the directory id to report to the controller for a replica: the id of its data
+    /// directory, or one of the special ids `DIRECTORY_LOST` and `DIRECTORY_DAMAGED`. Returns
+    /// `None` if there is nothing to report.
     pub fn lies_in(&self, key: ReplicaKey) -> Option<DirectoryId> {
         let replica = self.map.find(key)?;
         let home = replica.directory()?;
         let dir = self.directories.find_by_id(home)?;
         if dir.failure().is_some() {
-            // The whole directory has failed. The broker reports that separately, so still return the directory's real id. If the metadata
-            // already has `DIRECTORY_LOST` for the replica, return `None` to leave that value in place.
+            // The whole directory has failed. The broker reports that separately, so still return
+            // the directory's real id. If the metadata already has `DIRECTORY_LOST` for the
+            // replica, return `None` to leave that value in place.
             let assigned = replica.assigned_directory();
             return (assigned != DIRECTORY_LOST).then_some(home);
         }
@@ -257,7 +266,8 @@ impl Replicas {
         })
     }
 
-    /// Replaces the set of directories whose I/O hangs. Returns the directories that have started or stopped hanging.
+    /// Replaces the set of directories whose I/O hangs. Returns the directories that have started
+    /// or stopped hanging.
     pub fn set_hanging(&self, hanging: BTreeSet<DirectoryId>) -> BTreeSet<DirectoryId> {
         let changed = self.directories.replace_hanging_dirs(hanging);
         if !changed.is_empty() {
@@ -277,8 +287,8 @@ impl Replicas {
         changed
     }
 
-    /// Waits until a directory fails. Returns at once if a directory has failed since the previous call.
-    /// Used by the task that reports failures to the controller.
+    /// Waits until a directory fails. Returns at once if a directory has failed since the previous
+    /// call. Used by the task that reports failures to the controller.
     pub async fn directory_lost(&self) {
         self.map.directory_lost.notified().await;
     }
@@ -294,8 +304,8 @@ impl Replicas {
         self.map.directory_states_changed.notify_one();
     }
 
-    /// Waits until a disk fills up, a disk has space again, or the list of cordoned directories is set. Returns at once if one of these has
-    /// happened since the previous call.
+    /// Waits until a disk fills up, a disk has space again, or the list of cordoned directories is
+    /// set. Returns at once if one of these has happened since the previous call.
     pub async fn directory_states_changed(&self) {
         self.map.directory_states_changed.notified().await;
     }
@@ -305,7 +315,8 @@ impl Replicas {
         log_key(key)
     }
 
-    /// Sets the cluster's feature level. Among other things, it determines whether followers refuse to truncate committed records.
+    /// Sets the cluster's feature level. Among other things, it determines whether followers refuse
+    /// to truncate committed records.
     pub fn set_feature_level(&self, level: u16) {
         self.directories.set_feature_level(level);
     }
@@ -315,7 +326,8 @@ impl Replicas {
         self.apply_with_tiers(changes, &MetadataImage::default());
     }
 
-    /// Like [`Self::apply`], but also gives tiered replicas the state of their remote logs from `image`.
+    /// Like [`Self::apply`], but also gives tiered replicas the state of their remote logs from
+    /// `image`.
     pub fn apply_with_tiers(&self, changes: Vec<PartitionChange<'_>>, image: &MetadataImage) {
         let new: Vec<_> = {
             let map = self.map.all.load();
@@ -342,7 +354,8 @@ impl Replicas {
         }
     }
 
-    /// Makes the replica a leader or a follower as the metadata say, and tells the fetchers to start or stop fetching the partition.
+    /// Makes the replica a leader or a follower as the metadata say, and tells the fetchers to
+    /// start or stop fetching the partition.
     fn apply_partition_metadata(&self, replica: Arc<Replica>, partition: &PartitionImage) {
         let key = replica.key();
         let assigned = directory_of(partition, self.me);
@@ -352,12 +365,14 @@ impl Replicas {
             self.directories.queue_directory_report(key);
         }
         if assigned == DIRECTORY_DAMAGED || self.directories.has_recovery_found_damage(&replica) {
-            // Open the possibly damaged log now, because only an open log can be repaired or reported as intact.
+            // Open the possibly damaged log now, because only an open log can be repaired or
+            // reported as intact.
             replica.ask_open();
         }
         if replica.directory().is_none() && self.election_may_need_log_state(partition) {
-            // The replica has no data directory, and a leader election may be waiting for its log report. Opening the log assigns it a new
-            // directory. It can then report an empty log, and the election can proceed.
+            // The replica has no data directory, and a leader election may be waiting for its log
+            // report. Opening the log assigns it a new directory. It can then report an empty log,
+            // and the election can proceed.
             replica.ask_open();
         }
         if partition.isr.contains(&self.me)
@@ -392,10 +407,12 @@ impl Replicas {
         });
     }
 
-    /// Whether the controller may be waiting for this broker to describe its log before it elects a leader (unclean recovery). The caller
-    /// asks about a replica whose directory is missing, and which could therefore only report an empty log.
+    /// Whether the controller may be waiting for this broker to describe its log before it elects a
+    /// leader (unclean recovery). The caller asks about a replica whose directory is missing, and
+    /// which could therefore only report an empty log.
     ///
-    /// False if this replica is the only one in `last_known_elr`. The partition must then wait for the missing disk or for an operator.
+    /// False if this replica is the only one in `last_known_elr`. The partition must then wait for
+    /// the missing disk or for an operator.
     fn election_may_need_log_state(&self, partition: &PartitionImage) -> bool {
         partition.leader.is_none()
             && partition.replicas.len() > 1
@@ -415,7 +432,8 @@ impl Replicas {
         }
     }
 
-    /// Tells this broker's leader replicas that `brokers` are fenced or shutting down, as of the metadata version `since`.
+    /// Tells this broker's leader replicas that `brokers` are fenced or shutting down, as of the
+    /// metadata version `since`.
     pub fn brokers_gone(&self, brokers: &[BrokerId], since: ImageVersion) {
         for replica in self.all() {
             for id in brokers {
@@ -424,15 +442,16 @@ impl Replicas {
         }
     }
 
-    /// Tells one partition's leader that a follower's replica is offline or barred from the ISR, as of the metadata version `since`.
+    /// Tells one partition's leader that a follower's replica is offline or barred from the ISR, as
+    /// of the metadata version `since`.
     pub fn replica_gone(&self, key: ReplicaKey, follower: BrokerId, since: ImageVersion) {
         if let Some(replica) = self.map.find(key) {
             replica.report_ineligible_follower(follower, since);
         }
     }
 
-    /// Removes replicas and their logs. Further requests get `refusal`, which says whether the topic was deleted or the partition has
-    /// moved.
+    /// Removes replicas and their logs. Further requests get `refusal`, which says whether the
+    /// topic was deleted or the partition has moved.
     pub fn delete(&self, keys: &[ReplicaKey], refusal: Refusal) {
         let eviction = match refusal {
             Refusal::Gone => WholeLogRemoval::TopicDeleted { is_kept: false },
@@ -446,7 +465,8 @@ impl Replicas {
         }
     }
 
-    /// Removes the replicas of deleted topics that are kept for a restore. Their logs are closed, but not deleted.
+    /// Removes the replicas of deleted topics that are kept for a restore. Their logs are closed,
+    /// but not deleted.
     pub fn keep(&self, keys: &[ReplicaKey]) {
         let kept: Vec<_> = keys.iter().filter_map(|key| self.map.find(*key)).collect();
         for replica in &kept {
@@ -467,7 +487,8 @@ impl Replicas {
         }
     }
 
-    /// Removes a partition's log from every directory, once its deleted topic is no longer kept for a restore.
+    /// Removes a partition's log from every directory, once its deleted topic is no longer kept for
+    /// a restore.
     pub fn purge(&self, key: ReplicaKey) {
         for dir in self.directories.all() {
             evict_log(
@@ -481,8 +502,8 @@ impl Replicas {
         }
     }
 
-    /// Deletes the stray logs of the topics for which `is_gone` returns true. A stray log is one that this broker no longer uses but has
-    /// kept on disk, in a `-stray` directory.
+    /// Deletes the stray logs of the topics for which `is_gone` returns true. A stray log is one
+    /// that this broker no longer uses but has kept on disk, in a `-stray` directory.
     pub fn purge_strays(&self, is_gone: impl Fn(TopicId) -> bool) {
         for dir in self.directories.all() {
             for (key, _) in dir.strays() {
@@ -493,8 +514,8 @@ impl Replicas {
         }
     }
 
-    /// Removes the logs that do not belong in their directory, by deleting them or renaming them to `-stray`. Call this before any log is
-    /// opened. It removes:
+    /// Removes the logs that do not belong in their directory, by deleting them or renaming them to
+    /// `-stray`. Call this before any log is opened. It removes:
     ///
     /// - logs of purged (permanently deleted) topics;
     /// - logs that `image` does not assign to this broker;
@@ -534,7 +555,8 @@ impl Replicas {
         Some(WholeLogRemoval::Superseded { is_twin })
     }
 
-    /// The replicas that have stopped because their logs break an invariant, each with a sentence that describes the breach.
+    /// The replicas that have stopped because their logs break an invariant, each with a sentence
+    /// that describes the breach.
     pub fn broken_invariants(&self) -> Vec<(Arc<Replica>, String)> {
         let violations = self.directories.lock_invariant_violations();
         let all = violations.iter();
@@ -549,15 +571,17 @@ impl Replicas {
         }
     }
 
-    /// Closes the open logs, waits until each has closed or failed to close, and removes all replicas from the map.
+    /// Closes the open logs, waits until each has closed or failed to close, and removes all
+    /// replicas from the map.
     pub fn close(&self) {
-        // Nothing is ever sent on this channel, so `recv` returns when the last sender has been dropped.
+        // Nothing is ever sent on this channel, so `recv` returns when the last sender has been
+        // dropped.
         let _ = self.begin_to_close().recv();
         self.forget();
     }
 
-    /// Starts closing the open logs. The returned receiver carries no messages. It disconnects once every log has closed or failed to
-    /// close.
+    /// Starts closing the open logs. The returned receiver carries no messages. It disconnects once
+    /// every log has closed or failed to close.
     pub fn begin_to_close(&self) -> mpsc::Receiver<()> {
         let (closing, closed) = mpsc::sync_channel::<()>(0);
         for replica in self.all() {
@@ -566,7 +590,8 @@ impl Replicas {
         closed
     }
 
-    /// Removes all replicas from the map, which breaks a reference cycle: directories -> map -> replicas -> directories.
+    /// Removes all replicas from the map, which breaks a reference cycle: directories -> map ->
+    /// replicas -> directories.
     pub fn forget(&self) {
         self.update_replica_map(|map| *map = ReplicasByKey::default());
     }
@@ -637,7 +662,8 @@ fn leadership_from_metadata(partition: &PartitionImage) -> LeaderMetadata {
     }
 }
 
-/// Returns the seed for a log's segment jitter. It is stable across restarts, and differs between the partitions of a topic.
+/// Returns the seed for a log's segment jitter. It is stable across restarts, and differs between
+/// the partitions of a topic.
 fn segment_roll_jitter_seed(key: ReplicaKey) -> u64 {
     let [.., a, b, c, d] = key.topic.to_bytes();
     let topic = u64::from(u32::from_be_bytes([a, b, c, d]));

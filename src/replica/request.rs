@@ -16,13 +16,15 @@ pub use super::core::effect::{Acks, FollowerFetch, Refusal};
 use super::driver::Event;
 pub use super::order_guard::OrderGuard;
 
-/// Receives the result of each request exactly once. The methods can be called under the partition's lock, so they must not block or
-/// submit another request.
+/// Receives the result of each request exactly once. The methods can be called under the
+/// partition's lock, so they must not block or submit another request.
 pub trait Asker: fmt::Debug + Send + Sync {
-    /// Delivers a request's result. `part` is the number that the submitter put into `AskedBy::part` to tell its requests apart.
+    /// Delivers a request's result. `part` is the number that the submitter put into
+    /// `AskedBy::part` to tell its requests apart.
     fn decided(&self, part: usize, outcome: Result<Done, RequestError>);
 
-    /// The client to which a new producer id in a batch is charged, for the per-client limit on producer ids. `None` means no limit.
+    /// The client to which a new producer id in a batch is charged, for the per-client limit on
+    /// producer ids. `None` means no limit.
     fn holder(&self) -> Option<&Holder> {
         None
     }
@@ -33,7 +35,8 @@ pub trait Asker: fmt::Debug + Send + Sync {
 pub struct AskedBy {
     /// Receives the result exactly once.
     pub asker: Arc<dyn Asker>,
-    /// An index that is passed back to `asker` with the result. It identifies the partition within a request for several partitions.
+    /// An index that is passed back to `asker` with the result. It identifies the partition within
+    /// a request for several partitions.
     pub part: usize,
 }
 
@@ -51,18 +54,22 @@ pub type Holding = Arc<dyn fmt::Debug + Send + Sync>;
 pub struct Batch {
     /// The origin of the batch.
     pub writer: Writer,
-    /// Exactly one batch. The leader writes the base offset and the leader epoch directly into this buffer.
+    /// Exactly one batch. The leader writes the base offset and the leader epoch directly into this
+    /// buffer.
     pub bytes: BytesMut,
     /// Whether the request's API version allows zstd compression.
     pub accepts_zstd: bool,
     /// The result of validation, if the batch has already been validated.
     pub checked: Option<Checked>,
-    /// When the topic was deleted, if it was recently deleted and then restored. A producer may have restarted its sequence numbers at 0
-    /// since then, so a batch with repeated sequence numbers is not necessarily a retry.
+    /// When the topic was deleted, if it was recently deleted and then restored. A producer may
+    /// have restarted its sequence numbers at 0 since then, so a batch with repeated sequence
+    /// numbers is not necessarily a retry.
     pub topic_deleted_at: Option<WallMillis>,
-    /// Keeps the buffer charged to the memory budget, even after the request has been answered or its connection has closed.
+    /// Keeps the buffer charged to the memory budget, even after the request has been answered or
+    /// its connection has closed.
     pub holding: Option<Holding>,
-    /// Without a guard, a producer that the log does not know may start at any sequence number, as in Kafka.
+    /// Without a guard, a producer that the log does not know may start at any sequence number, as
+    /// in Kafka.
     pub guard: Option<OrderGuard>,
 }
 
@@ -71,12 +78,14 @@ pub struct Batch {
 pub enum Writer {
     /// A client's producer.
     Client,
-    /// A producer whose transaction has been verified to include this partition. The batch is accepted only in the given leader epoch.
+    /// A producer whose transaction has been verified to include this partition. The batch is
+    /// accepted only in the given leader epoch.
     Verified(LeaderEpoch, TxnContext),
     /// A transaction coordinator on any broker, which writes a marker.
     Marker(TxnVersion),
-    /// A coordinator on this broker, whose batch is valid only in the given leader epoch. The batch may be as large as a segment, because
-    /// the records of one coordinator operation must be written atomically.
+    /// A coordinator on this broker, whose batch is valid only in the given leader epoch. The batch
+    /// may be as large as a segment, because the records of one coordinator operation must be
+    /// written atomically.
     Coordinator(LeaderEpoch, TxnContext),
 }
 
@@ -127,7 +136,8 @@ impl Request {
         matches!(self, Self::Produce(_))
     }
 
-    /// Whether this is a write that its client retries after an error, and whose retry a log cannot recognise.
+    /// Whether this is a write that its client retries after an error, and whose retry a log cannot
+    /// recognise.
     pub(crate) fn is_repeated_by_retry(&self) -> bool {
         let Self::Produce(Produce { batch, acks, .. }) = self else {
             return false;
@@ -169,7 +179,8 @@ impl From<Request> for Submission {
 pub struct Done {
     /// The offset of the batch's first record, or 0 for `DeleteRecords`.
     pub base_offset: Offset,
-    /// The time of the append, if the topic uses `LogAppendTime`. A duplicate batch gets the time of the original.
+    /// The time of the append, if the topic uses `LogAppendTime`. A duplicate batch gets the time
+    /// of the original.
     pub log_append_time: Option<WallMillis>,
     /// Where the log starts.
     pub log_start: Offset,
@@ -200,7 +211,8 @@ pub enum RequestError {
     /// The write that contained this batch has failed.
     #[error("the write failed: {0}")]
     Write(WriteFailure),
-    /// The batch reuses the sequence numbers of a different batch, which its producer sent before the topic was deleted and restored.
+    /// The batch reuses the sequence numbers of a different batch, which its producer sent before
+    /// the topic was deleted and restored.
     #[error(
         "the producer used these sequence numbers for other records before the topic was deleted and restored: restart the producer"
     )]
@@ -208,7 +220,8 @@ pub enum RequestError {
     /// The batch has a new producer id, and the client is not allowed to create more producer ids.
     #[error(transparent)]
     TooManyProducers(holdings::Refusal),
-    /// The log does not know the producer, and the batch may have overtaken an earlier one. A retry shows whether it has.
+    /// The log does not know the producer, and the batch may have overtaken an earlier one. A retry
+    /// shows whether it has.
     #[error(
         "this partition does not know the producer, and the batch does not start at sequence 0: retry the oldest batch"
     )]

@@ -13,10 +13,11 @@ use ottla_storage::validate::{Policy, RecordChecks, TimestampPolicy};
 use super::core::effect::Settings;
 use super::core::policy::{AllowedWriters, LogPolicy};
 
-/// The largest decompressed batch that the cleaner will hold in memory. Compacted topics refuse larger batches.
+/// The largest decompressed batch that the cleaner will hold in memory. Compacted topics refuse
+/// larger batches.
 const COMPACTED_BATCH_DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
-/// The maximum segment size of a compacted log. It stays 128 MiB below the highest file position (`i32::MAX`), because a batch can
-/// grow when the cleaner recompresses it.
+/// The maximum segment size of a compacted log. It stays 128 MiB below the highest file position
+/// (`i32::MAX`), because a batch can grow when the cleaner recompresses it.
 const COMPACTED_SEGMENT_SIZE_MAX: u32 = i32::MAX.unsigned_abs() - (128 << 20);
 
 /// A topic's configuration for one partition, grouped by the component that uses it.
@@ -33,7 +34,8 @@ pub(crate) struct PartitionConfig {
 }
 
 impl PartitionConfig {
-    /// Derives a partition's configuration from its topic's settings. `jitter` is the partition's fixed seed for `segment.jitter.ms`.
+    /// Derives a partition's configuration from its topic's settings. `jitter` is the partition's
+    /// fixed seed for `segment.jitter.ms`.
     pub(crate) fn new(
         topic: &TopicConfig,
         storage: &StorageConfig,
@@ -142,14 +144,15 @@ fn log_config(topic: &TopicConfig, storage: &StorageConfig, jitter: u64) -> LogC
             file_delete_delay: topic.file_delete_delay,
         },
         flush: FlushConfig {
-            // `flush.on.ack` flushes every record, so it disables `flush.messages` and `flush.ms`. These two limits would only add fsyncs
-            // that bypass the write-ahead log.
+            // `flush.on.ack` flushes every record, so it disables `flush.messages` and `flush.ms`.
+            // These two limits would only add fsyncs that bypass the write-ahead log.
             messages: topic
                 .flush_messages
                 .filter(|_| !topic.flush_on_ack)
                 .unwrap_or(u64::MAX),
             age: topic.flush_interval.filter(|_| !topic.flush_on_ack),
-            // The log does not flush for acknowledgements by itself. The replica's driver requests those flushes.
+            // The log does not flush for acknowledgements by itself. The replica's driver requests
+            // those flushes.
             on_ack: false,
             dirty_bytes: storage.dirty_bytes_max,
             dirty_age: storage.dirty_max,
@@ -169,7 +172,8 @@ fn effective_segment_size(topic: &TopicConfig) -> u32 {
     }
 }
 
-/// The age at which a segment rolls. A compacted log rolls within `max.compaction.lag.ms`, so that the cleaner can process the segment.
+/// The age at which a segment rolls. A compacted log rolls within `max.compaction.lag.ms`, so that
+/// the cleaner can process the segment.
 fn segment_age_max(topic: &TopicConfig) -> Duration {
     if topic.cleanup.compact {
         topic.segment_age_max.min(topic.compaction_lag_max)
@@ -197,7 +201,8 @@ fn compaction_config(topic: &TopicConfig) -> CompactionConfig {
     }
 }
 
-/// Maps the seed `jitter` to a duration below `max`, so that logs do not all roll at once. Returns zero if `max` is zero.
+/// Maps the seed `jitter` to a duration below `max`, so that logs do not all roll at once. Returns
+/// zero if `max` is zero.
 fn jitter_from_seed(max: Duration, jitter: u64) -> Duration {
     let millis = u64::try_from(max.as_millis()).unwrap_or(u64::MAX);
     Duration::from_millis(if millis == 0 { 0 } else { jitter % millis })
@@ -220,7 +225,8 @@ mod tests {
         (topic, config.storage)
     }
 
-    /// Regression: the broker accepted batches that were too large for the cleaner. One such batch stopped the partition's compaction.
+    /// Regression: the broker accepted batches that were too large for the cleaner. One such batch
+    /// stopped the partition's compaction.
     #[test]
     fn a_compacted_topic_limits_batches_to_the_cleaners_maximum_size() {
         for (policy_of, accepted) in [
@@ -237,7 +243,8 @@ mod tests {
             assert_eq!(policy.record_size_max, 1000);
             let log = log_config(&topic, &storage, 7);
             assert_eq!(policy.decompressed_size_max, accepted, "{policy_of}");
-            // The cleaner ignores `max.decompressed.message.bytes`, which may have been larger when the batches were written.
+            // The cleaner ignores `max.decompressed.message.bytes`, which may have been larger when
+            // the batches were written.
             assert_eq!(log.compaction.records_bytes_max, 256 << 20);
             let room = i32::MAX.unsigned_abs() - log.segment.bytes;
             assert_eq!(room > 0, topic.cleanup.compact);
@@ -245,7 +252,8 @@ mod tests {
         }
     }
 
-    /// Regression: a jitter larger than the maximum segment age made each segment roll at its second batch.
+    /// Regression: a jitter larger than the maximum segment age made each segment roll at its
+    /// second batch.
     #[test]
     fn the_jitter_stays_below_the_maximum_segment_age() {
         let (topic, storage) = configs_from_flags(&[

@@ -33,9 +33,11 @@ impl WriteProgress {
 }
 
 impl Replicas {
-    /// The replicas that have had waiting writes for at least `time`, and have committed nothing meanwhile.
+    /// The replicas that have had waiting writes for at least `time`, and have committed nothing
+    /// meanwhile.
     pub fn stalled_for(&self, time: Duration) -> Vec<Arc<Replica>> {
-        // A replica with waiting writes is always scheduled for ISR checks, so idle replicas need no visit.
+        // A replica with waiting writes is always scheduled for ISR checks, so idle replicas need
+        // no visit.
         let mut replicas = self.schedule.scheduled_replicas(Chore::CheckIsr);
         replicas.retain(|replica| {
             let wait = *replica.published.progress.0.lock();

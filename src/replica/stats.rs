@@ -1,4 +1,5 @@
-//! Reads a replica's offsets for monitoring, without taking the partition's lock or opening its log.
+//! Reads a replica's offsets for monitoring, without taking the partition's lock or opening its
+//! log.
 
 use std::sync::MutexGuard;
 
@@ -10,7 +11,8 @@ use super::request::{FollowerFetch, Refusal};
 use super::view::{Led, View};
 use super::{Replica, Replicas};
 
-/// The leader epoch and the offset of each follower's last fetch, from which the follower's lag is computed.
+/// The leader epoch and the offset of each follower's last fetch, from which the follower's lag is
+/// computed.
 #[derive(Debug, Default)]
 pub(super) struct FollowerEndOffsets(Mutex<Vec<(BrokerId, LeaderEpoch, Offset)>>);
 
@@ -35,8 +37,8 @@ pub struct Extent {
 }
 
 impl Replica {
-    /// The number of offsets by which a follower lags. A follower that has not fetched in this leader epoch is assumed to be at the epoch's
-    /// start offset.
+    /// The number of offsets by which a follower lags. A follower that has not fetched in this
+    /// leader epoch is assumed to be at the epoch's start offset.
     pub fn follower_lag(&self, led: &Led, follower: BrokerId) -> u64 {
         let ends = self.follower_ends.lock();
         let last = ends
@@ -48,12 +50,14 @@ impl Replica {
 }
 
 impl Replicas {
-    /// Returns the replica's log start, high watermark and log end. For a closed log, they come from the partition journal.
+    /// Returns the replica's log start, high watermark and log end. For a closed log, they come
+    /// from the partition journal.
     ///
-    /// Returns `None` if the offsets are unavailable. For example, the log is offline or awaits recovery, or the journal is needed but
-    /// its disk hangs.
+    /// Returns `None` if the offsets are unavailable. For example, the log is offline or awaits
+    /// recovery, or the journal is needed but its disk hangs.
     pub fn extent(&self, replica: &Replica, image: &MetadataImage) -> Option<Extent> {
-        // With only one replica, the whole log is committed, even if a crash has left an older high watermark in the journal.
+        // With only one replica, the whole log is committed, even if a crash has left an older high
+        // watermark in the journal.
         let is_only_replica = || {
             let key = replica.key();
             let partition = image
@@ -78,7 +82,8 @@ impl Replicas {
         })
     }
 
-    /// The offsets in the partition journal. `None` unless the log was closed cleanly or was never written to.
+    /// The offsets in the partition journal. `None` unless the log was closed cleanly or was never
+    /// written to.
     fn journaled_extent(&self, replica: &Replica, is_only_replica: bool) -> Option<Extent> {
         let dir = self.home_of(replica).filter(|dir| self.answers(dir))?;
         let Some(state) = dir.log(Self::log_key(replica.key())) else {

@@ -1,6 +1,8 @@
-//! Tests of one replica with a real log on a simulated disk. They check the results of requests and the `View` that readers see.
+//! Tests of one replica with a real log on a simulated disk. They check the results of requests and
+//! the `View` that readers see.
 //!
-//! The data directory of a `TestBroker` has no I/O threads, so a test calls `run_io` to perform the pending I/O.
+//! The data directory of a `TestBroker` has no I/O threads, so a test calls `run_io` to perform the
+//! pending I/O.
 
 use std::path::PathBuf;
 use std::sync::atomic::AtomicI64;
@@ -115,7 +117,8 @@ fn replica_key() -> ReplicaKey {
     }
 }
 
-/// Returns an `Outbound` and the receiver of its work queue, which the tests process themselves. The other queues have no receivers.
+/// Returns an `Outbound` and the receiver of its work queue, which the tests process themselves.
+/// The other queues have no receivers.
 fn outbound_with_work_queue() -> (Outbound, mpsc::Receiver<Arc<Replica>>) {
     #[expect(
         clippy::disallowed_methods,
@@ -398,7 +401,8 @@ impl TestBroker {
     }
 }
 
-/// A timeout that tests exceed by advancing the clock. It is long enough not to expire by itself between two lines of a test.
+/// A timeout that tests exceed by advancing the clock. It is long enough not to expire by itself
+/// between two lines of a test.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
 const LONG_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -451,7 +455,8 @@ fn a_log_is_created_by_its_first_write() {
     assert_eq!(world.visible_batch_offsets_and_epochs(), [(0, 0)]);
 }
 
-/// Regression: merely asking for a topic's offsets made the broker create and sync a directory for each of the topic's partitions.
+/// Regression: merely asking for a topic's offsets made the broker create and sync a directory for
+/// each of the topic's partitions.
 #[test]
 fn reading_an_unwritten_partition_creates_no_files() {
     let mut world = TestBroker::new(&[]);
@@ -488,7 +493,8 @@ fn reading_an_unwritten_partition_creates_no_files() {
     assert_eq!(end_of_first.map(|found| found.end.get()), Some(1));
 }
 
-/// Regression: if the disk was full when a follower had to truncate its log, the replica stayed offline until the next start.
+/// Regression: if the disk was full when a follower had to truncate its log, the replica stayed
+/// offline until the next start.
 #[test]
 fn a_follower_retries_a_truncation_that_failed_on_a_full_disk() {
     let mut world = TestBroker::new(&[]);
@@ -514,14 +520,16 @@ fn a_follower_retries_a_truncation_that_failed_on_a_full_disk() {
     }
 }
 
-/// Regression: a follower's log ended with records that diverged from the new leader's history, and the leader's log start was exactly
-/// the follower's log end. The leader no longer knew the leader epochs below its log start, so it reported no divergence. The follower
-/// therefore kept the divergent records and their producer state.
+/// Regression: a follower's log ended with records that diverged from the new leader's history, and
+/// the leader's log start was exactly the follower's log end. The leader no longer knew the leader
+/// epochs below its log start, so it reported no divergence. The follower therefore kept the
+/// divergent records and their producer state.
 #[test]
 fn a_follower_discards_its_log_if_the_leader_cannot_detect_a_divergence() {
-    // The follower fetches one record in leader epoch 3, and learns the high watermark `committed`. Then the leader of `epoch` reports that
-    // its log starts right after that record. The follower must discard its log only if the record was uncommitted and the epoch has
-    // changed. `left` is the expected last epoch of the follower's log, which is `None` for a discarded log.
+    // The follower fetches one record in leader epoch 3, and learns the high watermark `committed`.
+    // Then the leader of `epoch` reports that its log starts right after that record. The follower
+    // must discard its log only if the record was uncommitted and the epoch has changed. `left` is
+    // the expected last epoch of the follower's log, which is `None` for a discarded log.
     for (epoch, committed, left) in [(4_u16, 0_u32, None), (4, 1, Some(3)), (3, 0, Some(3))] {
         let mut world = TestBroker::with_open_log(&[]);
         let mut records = batch(1, 10);
@@ -598,7 +606,8 @@ fn a_follower_creates_its_log_when_the_first_record_arrives() {
     assert_eq!(goes_on_at(), (true, (Offset::from(1_u32), last_epoch)));
 }
 
-/// Regression: batches that timed out during a long recovery scan were still appended afterwards, once for each of the client's retries.
+/// Regression: batches that timed out during a long recovery scan were still appended afterwards,
+/// once for each of the client's retries.
 #[test]
 fn a_request_waiting_for_its_log_times_out() {
     let world = TestBroker::new(&[]);
@@ -649,7 +658,8 @@ fn requests_waiting_for_a_log_run_in_order() {
     assert_eq!(world.result_of(second), expected_result("at 1 from 1"));
 }
 
-/// Regression: each failure to create a log woke the waiting requests, which retried at once and kept a data core fully busy.
+/// Regression: each failure to create a log woke the waiting requests, which retried at once and
+/// kept a data core fully busy.
 #[test]
 fn a_failed_log_creation_is_retried_after_a_pause() {
     let world = TestBroker::new(&[]);
@@ -681,8 +691,8 @@ fn a_failed_log_creation_is_retried_after_a_pause() {
     assert_eq!(world.leader_view().log.log_end(), Offset::from(1_u32));
 }
 
-/// Regression: if a log's path was occupied, creating the log was retried only when another log was opened or deleted. The creation could
-/// therefore wait for ever, and block the node's shutdown.
+/// Regression: if a log's path was occupied, creating the log was retried only when another log was
+/// opened or deleted. The creation could therefore wait for ever, and block the node's shutdown.
 #[test]
 fn creating_a_log_whose_path_is_taken_is_retried_without_blocking_shutdown() {
     let taken = || {
@@ -716,7 +726,8 @@ fn creating_a_log_whose_path_is_taken_is_retried_without_blocking_shutdown() {
     }
 }
 
-/// A replica without a leader refuses requests with `NotLeader`. That must stop when this broker becomes the leader.
+/// A replica without a leader refuses requests with `NotLeader`. That must stop when this broker
+/// becomes the leader.
 #[test]
 fn a_leaderless_partition_is_served_once_this_broker_is_elected() {
     let world = TestBroker::new(&[]);
@@ -735,7 +746,8 @@ fn a_leaderless_partition_is_served_once_this_broker_is_elected() {
     assert!(matches!(**replica.view(), View::Closed));
 }
 
-/// Invariants R7, R4: records acknowledged with `acks=all` are visible, with the leader's epoch and with consecutive offsets.
+/// Invariants R7, R4: records acknowledged with `acks=all` are visible, with the leader's epoch and
+/// with consecutive offsets.
 #[test]
 fn appends_are_visible_when_they_are_acknowledged() {
     let world = TestBroker::with_open_log(&[]);
@@ -753,7 +765,8 @@ fn appends_are_visible_when_they_are_acknowledged() {
     assert_eq!(world.leader_view().high_watermark(), Offset::from(6_u32));
 }
 
-/// With `flush.on.ack`, records are neither acknowledged nor visible until they are flushed. Only `acks=0` completes earlier.
+/// With `flush.on.ack`, records are neither acknowledged nor visible until they are flushed. Only
+/// `acks=0` completes earlier.
 #[test]
 fn with_flush_on_ack_nothing_is_acknowledged_before_its_flush() {
     let world = TestBroker::with_open_log(&[("flush.on.ack", "true")]);
@@ -773,7 +786,8 @@ fn with_flush_on_ack_nothing_is_acknowledged_before_its_flush() {
     assert_eq!(world.visible_batch_offsets_and_epochs().len(), 3);
 }
 
-/// Regression: with `flush.messages=1`, a write was acknowledged before its fsync. Kafka's users rely on that setting for durability.
+/// Regression: with `flush.messages=1`, a write was acknowledged before its fsync. Kafka's users
+/// rely on that setting for durability.
 #[test]
 fn the_flush_messages_setting_delays_acknowledgements_only_if_it_is_one() {
     for (count, before_flush) in [("1", None), ("2", expected_result("at 0 from 0"))] {
@@ -993,7 +1007,8 @@ fn flushed_records_survive_a_power_cut() {
     }
 }
 
-/// After an unclean shutdown, a log is scanned before it is opened. Its requests wait, and are served after the scan.
+/// After an unclean shutdown, a log is scanned before it is opened. Its requests wait, and are
+/// served after the scan.
 #[test]
 fn requests_wait_for_the_recovery_scan_of_their_log() {
     let world = TestBroker::with_open_log(&[("flush.on.ack", "true")]);
@@ -1079,7 +1094,8 @@ impl TestBroker {
         Self::start_on_disk(disk, flags)
     }
 
-    /// Closes all logs while running the directory's I/O. Hangs if a partition never finishes closing.
+    /// Closes all logs while running the directory's I/O. Hangs if a partition never finishes
+    /// closing.
     fn close_logs(&self) {
         std::thread::scope(|scope| {
             let closing = scope.spawn(|| self.replicas.close());
@@ -1091,8 +1107,8 @@ impl TestBroker {
     }
 }
 
-/// Regression: a leader that could not create its log answered "not the leader". That misled the client, which refreshed its
-/// metadata only to be sent to the same broker again.
+/// Regression: a leader that could not create its log answered "not the leader". That misled the
+/// client, which refreshed its metadata only to be sent to the same broker again.
 #[test]
 fn a_leader_that_cannot_create_its_log_reports_a_storage_error() {
     let world = TestBroker::new(&[]);
@@ -1105,7 +1121,8 @@ fn a_leader_that_cannot_create_its_log_reports_a_storage_error() {
     assert_eq!(world.result_of(again), offline);
 }
 
-/// Shuts down with a log that is offline, was never opened, is being created, or awaits its recovery scan. A failure shows as a hang.
+/// Shuts down with a log that is offline, was never opened, is being created, or awaits its
+/// recovery scan. A failure shows as a hang.
 #[test]
 fn a_shutdown_does_not_wait_for_logs_that_cannot_be_closed() {
     let offline = TestBroker::with_open_log(&[("flush.on.ack", "true")]);
@@ -1144,7 +1161,8 @@ fn a_clean_stop_closes_every_log() {
     assert_eq!(again.visible_batch_offsets_and_epochs(), [(0, 0)]);
 }
 
-/// KAFKA-7415: a leader must record its epoch before its first write, or it cannot tell followers where the earlier epochs end.
+/// KAFKA-7415: a leader must record its epoch before its first write, or it cannot tell followers
+/// where the earlier epochs end.
 #[test]
 fn a_leader_records_its_epoch_start_before_its_first_write() {
     let mut world = TestBroker::with_open_log(&[]);
@@ -1162,7 +1180,8 @@ fn a_leader_records_its_epoch_start_before_its_first_write() {
     assert_eq!(end_of(&world, 0), Some((0, 1)));
 }
 
-/// KAFKA-15510: after an empty response, a follower must still send its last epoch, or the leader cannot detect a divergence.
+/// KAFKA-15510: after an empty response, a follower must still send its last epoch, or the leader
+/// cannot detect a divergence.
 #[test]
 fn an_empty_fetch_response_keeps_the_followers_last_epoch() {
     let mut world = TestBroker::with_open_log(&[]);

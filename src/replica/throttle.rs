@@ -1,10 +1,13 @@
-//! Throttles the replication to replicas that are not in sync (KIP-73), so that reassignments leave bandwidth for clients.
+//! Throttles the replication to replicas that are not in sync (KIP-73), so that reassignments leave
+//! bandwidth for clients.
 //!
-//! Each broker has one rate for sending as a leader, and one for fetching as a follower. A topic's settings list the throttled replicas.
-//! The automatic balancer does not update those lists, so with `balance.enable` every reassignment is throttled, listed or not.
+//! Each broker has one rate for sending as a leader, and one for fetching as a follower. A topic's
+//! settings list the throttled replicas. The automatic balancer does not update those lists, so
+//! with `balance.enable` every reassignment is throttled, listed or not.
 //!
 //! - An in-sync replica is never throttled, because producers wait for it.
-//! - The throttle never shortens a response. It delays later responses instead, so the average rate holds for responses of any size.
+//! - The throttle never shortens a response. It delays later responses instead, so the average rate
+//!   holds for responses of any size.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,7 +18,8 @@ use ottla_platform::sync::Mutex;
 use ottla_storage::pace::TokenBucket;
 use ottla_storage::time::MonoMillis;
 
-/// An idle throttle saves up its unused bandwidth for a later burst, but at most this much time's worth.
+/// An idle throttle saves up its unused bandwidth for a later burst, but at most this much time's
+/// worth.
 const BURST_WINDOW: Duration = Duration::from_secs(1);
 
 /// The side of replication to which a throttle applies.
@@ -77,14 +81,17 @@ impl Throttle {
         self.rate().is_some()
     }
 
-    /// Returns how long the caller must wait before it checks again, or `None` if it may transfer bytes now.
+    /// Returns how long the caller must wait before it checks again, or `None` if it may transfer
+    /// bytes now.
     pub fn closed_for(&self, now: MonoMillis) -> Option<Duration> {
         let rate = self.rate()?;
         let mut bucket = self.bucket.lock();
         bucket.take_bytes(now, rate, 0);
-        // Take one byte from a clone of the bucket, to learn the waiting time without consuming a token.
+        // Take one byte from a clone of the bucket, to learn the waiting time without consuming a
+        // token.
         let wait = bucket.clone().take_bytes(now, rate, 1);
-        // Cap the wait at one second, so that the caller soon notices if an operator raises the rate.
+        // Cap the wait at one second, so that the caller soon notices if an operator raises the
+        // rate.
         (!wait.is_zero()).then(|| wait.clamp(Duration::from_millis(1), BURST_WINDOW))
     }
 
@@ -95,13 +102,14 @@ impl Throttle {
         }
     }
 
-    /// Sets whether the throttle also applies to reassignments whose replicas are not listed in `*.replication.throttled.replicas`.
+    /// Sets whether the throttle also applies to reassignments whose replicas are not listed in
+    /// `*.replication.throttled.replicas`.
     pub fn cover_all_moves(&self, covers: bool) {
         self.covers_all_moves.store(covers, Ordering::Relaxed);
     }
 
-    /// Whether replicating the partition to `follower` is throttled on this broker, `me`. `side` says whether this broker is the leader or
-    /// the follower.
+    /// Whether replicating the partition to `follower` is throttled on this broker, `me`. `side`
+    /// says whether this broker is the leader or the follower.
     pub fn covers(
         &self,
         image: &MetadataImage,

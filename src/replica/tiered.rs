@@ -27,8 +27,9 @@ impl Replica {
         self.config.load().settings.policy.is_tiered
     }
 
-    /// Deletes the local copies of the uploaded records below `offset`. Unlike [`Self::drop_uploaded`], this method is not told where
-    /// the remote log ends, and uses the end from the last call of [`Self::learn_of_tier`].
+    /// Deletes the local copies of the uploaded records below `offset`. Unlike
+    /// [`Self::drop_uploaded`], this method is not told where the remote log ends, and uses the end
+    /// from the last call of [`Self::learn_of_tier`].
     pub fn start_locally_at(&self, leader_epoch: LeaderEpoch, offset: Offset) {
         self.post_tiered_storage_message(TieredStorageMessage::Remove(Removal::Uploaded {
             leader_epoch,
@@ -37,8 +38,9 @@ impl Replica {
         }));
     }
 
-    /// Deletes the local records before the offset `below`, which have been uploaded. Does nothing unless `recorded`, the partition's
-    /// remote log, reaches that offset and this broker still leads in `leader_epoch`.
+    /// Deletes the local records before the offset `below`, which have been uploaded. Does nothing
+    /// unless `recorded`, the partition's remote log, reaches that offset and this broker still
+    /// leads in `leader_epoch`.
     pub fn drop_uploaded(&self, leader_epoch: LeaderEpoch, below: Offset, recorded: &RemoteLog) {
         self.post_tiered_storage_message(TieredStorageMessage::Remove(Removal::Uploaded {
             leader_epoch,
@@ -47,14 +49,15 @@ impl Replica {
         }));
     }
 
-    /// Gives a follower the producer state of the records that precede its local log. The follower applies the state once its log start
-    /// offset has reached `earlier.end()`.
+    /// Gives a follower the producer state of the records that precede its local log. The follower
+    /// applies the state once its log start offset has reached `earlier.end()`.
     pub fn inherit_producers(&self, earlier: ProducerStates) {
         self.post_tiered_storage_message(TieredStorageMessage::Producers(earlier));
     }
 
-    /// Tells the replica where its remote log ends according to `image`. If the object store may hold records of this partition that the
-    /// metadata do not know of, also tells the replica to refuse writes in the current leader epoch.
+    /// Tells the replica where its remote log ends according to `image`. If the object store may
+    /// hold records of this partition that the metadata do not know of, also tells the replica to
+    /// refuse writes in the current leader epoch.
     pub fn learn_of_tier(&self, image: &MetadataImage) {
         let ReplicaKey { topic, partition } = self.key();
         let state = image

@@ -1,10 +1,12 @@
 //! The *view* of a partition: a consistent state that readers use without taking a lock.
 //!
-//! The partition's writer publishes a new view after each change, and then notifies the registered watchers.
+//! The partition's writer publishes a new view after each change, and then notifies the registered
+//! watchers.
 //!
-//! - A view is immutable. Its high watermark, last stable offset and log are from the same moment, and they satisfy R1
-//!   (`log_start <= high_watermark <= log_end`).
-//! - A watcher that registers and then reads the view misses no change. Either the view includes the change, or the watcher is notified.
+//! - A view is immutable. Its high watermark, last stable offset and log are from the same moment,
+//!   and they satisfy R1 (`log_start <= high_watermark <= log_end`).
+//! - A watcher that registers and then reads the view misses no change. Either the view includes
+//!   the change, or the watcher is notified.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -43,15 +45,18 @@ pub struct Followed {
     pub leader_epoch: LeaderEpoch,
     /// The high watermark that this follower knows.
     pub high_watermark: Offset,
-    /// Whether the follower may now fetch from its log end. The log must be ready for appends. With `flush.on.ack` it must also be
-    /// flushed, because the leader takes a fetch as an acknowledgement of all records below the fetch offset.
+    /// Whether the follower may now fetch from its log end. The log must be ready for appends. With
+    /// `flush.on.ack` it must also be flushed, because the leader takes a fetch as an
+    /// acknowledgement of all records below the fetch offset.
     pub is_fetchable: bool,
-    /// Set if an unfinished flush is the only reason why `is_fetchable` is false. The value is the offset up to which the log is already
-    /// flushed. The log can accept further records during the flush.
+    /// Set if an unfinished flush is the only reason why `is_fetchable` is false. The value is the
+    /// offset up to which the log is already flushed. The log can accept further records during the
+    /// flush.
     pub flushing_from: Option<Offset>,
-    /// The log start offset to report to the leader. While the follower restores records that it deleted too early, it reports a higher
-    /// offset than its actual log start. The leader then does not count it as in sync, because an in-sync follower's log must start no
-    /// later than the leader's (invariant R12).
+    /// The log start offset to report to the leader. While the follower restores records that it
+    /// deleted too early, it reports a higher offset than its actual log start. The leader then
+    /// does not count it as in sync, because an in-sync follower's log must start no later than the
+    /// leader's (invariant R12).
     pub reported_start: Offset,
     /// The log.
     pub log: Arc<LogView>,
@@ -67,11 +72,12 @@ pub struct Led {
 }
 
 impl Followed {
-    /// Returns the offset and the last leader epoch for the next fetch. Both come from the log instead of the last response, because an
-    /// empty response carries no epoch (KAFKA-15510).
+    /// Returns the offset and the last leader epoch for the next fetch. Both come from the log
+    /// instead of the last response, because an empty response carries no epoch (KAFKA-15510).
     ///
-    /// A log with records always has a last epoch, because a lost epoch history is rebuilt from the batch headers. Kafka's fallback for a
-    /// missing epoch, truncating to the high watermark, is therefore not needed.
+    /// A log with records always has a last epoch, because a lost epoch history is rebuilt from the
+    /// batch headers. Kafka's fallback for a missing epoch, truncating to the high watermark, is
+    /// therefore not needed.
     pub fn goes_on_at(&self) -> (Offset, Option<LeaderEpoch>) {
         (self.log.log_end(), self.log.last_epoch())
     }
@@ -85,8 +91,9 @@ impl super::Replica {
 }
 
 impl Led {
-    /// Returns where `epoch` ends in the log. In a topic that is mirrored from another cluster, the log does not record the current leader
-    /// epoch. That epoch is then treated as starting at the log's end.
+    /// Returns where `epoch` ends in the log. In a topic that is mirrored from another cluster, the
+    /// log does not record the current leader epoch. That epoch is then treated as starting at the
+    /// log's end.
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> Option<EpochEnd> {
         self.log.end_offset_for(epoch).or_else(|| {
             let before = self
@@ -114,17 +121,20 @@ impl Led {
 /// The difference between two consecutive views, as reported to watchers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The number of bytes that have become visible to consumers, or `u64::MAX` if that is unknown. Always 0 if `is_other` is set.
+    /// The number of bytes that have become visible to consumers, or `u64::MAX` if that is unknown.
+    /// Always 0 if `is_other` is set.
     pub visible_bytes: u64,
     /// The number of appended bytes, which followers can read at once.
     pub appended_bytes: u64,
-    /// Whether there may be a change other than new bytes, such as a new role or log start. The watcher must then read the view again.
+    /// Whether there may be a change other than new bytes, such as a new role or log start. The
+    /// watcher must then read the view again.
     pub is_other: bool,
 }
 
 impl Change {
-    /// Returns how many bytes this change adds towards the `min_bytes` of a waiting consumer fetch. If something other than new bytes may
-    /// have changed, returns `u64::MAX`, which satisfies any minimum.
+    /// Returns how many bytes this change adds towards the `min_bytes` of a waiting consumer fetch.
+    /// If something other than new bytes may have changed, returns `u64::MAX`, which satisfies any
+    /// minimum.
     pub fn for_consumers(self) -> u64 {
         if self.is_other {
             u64::MAX
@@ -133,8 +143,8 @@ impl Change {
         }
     }
 
-    /// How many bytes this change contributes to the `min_bytes` of a waiting follower fetch. A change such as a new role or log start
-    /// returns `u64::MAX`, which satisfies any minimum.
+    /// How many bytes this change contributes to the `min_bytes` of a waiting follower fetch. A
+    /// change such as a new role or log start returns `u64::MAX`, which satisfies any minimum.
     pub fn for_followers(self) -> u64 {
         if self.is_other {
             u64::MAX
@@ -156,7 +166,8 @@ pub trait Watch: fmt::Debug + Send + Sync {
     }
 }
 
-/// A watcher that records one partition's changes in a shared [`News`], so that a reader can wait for many partitions at once.
+/// A watcher that records one partition's changes in a shared [`News`], so that a reader can wait
+/// for many partitions at once.
 #[derive(Debug)]
 pub struct Subscriber<K> {
     news: Arc<News<K>>,
@@ -165,8 +176,9 @@ pub struct Subscriber<K> {
 }
 
 impl<K> Subscriber<K> {
-    /// Creates a subscriber that records a partition's changes in `news`, under `key`. `weigh` converts each change to an amount that
-    /// counts towards the reader's wake-up threshold, such as a fetch's `min_bytes`.
+    /// Creates a subscriber that records a partition's changes in `news`, under `key`. `weigh`
+    /// converts each change to an amount that counts towards the reader's wake-up threshold, such
+    /// as a fetch's `min_bytes`.
     pub fn new(news: Arc<News<K>>, key: K, weigh: fn(Change) -> u64) -> Arc<Self> {
         Arc::new(Self { news, key, weigh })
     }
@@ -217,7 +229,8 @@ impl PublishedView {
         waiting.retain(|_, watcher| watcher.stays_after(change));
     }
 
-    /// Registers a watcher, and returns the id with which [`PublishedView::remove_watcher`] removes it.
+    /// Registers a watcher, and returns the id with which [`PublishedView::remove_watcher`] removes
+    /// it.
     pub(crate) fn add_watcher(&self, watcher: Arc<dyn Watch>) -> u64 {
         let mut watchers = self.watchers.lock();
         let id = watchers.next;

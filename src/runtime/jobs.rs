@@ -1,6 +1,8 @@
-//! Runs a node's background jobs, each on a thread of its own. The runner stops them, and reports their failures as problems.
+//! Runs a node's background jobs, each on a thread of its own. The runner stops them, and reports
+//! their failures as problems.
 //!
-//! A job runs until it is stopped, so one that returns has failed. A panic still ends the process (decision 0021).
+//! A job runs until it is stopped, so one that returns has failed. A panic still ends the process
+//! (decision 0021).
 
 use std::io;
 use std::thread::JoinHandle;
@@ -57,7 +59,8 @@ impl Runner {
         Ok(runtime)
     }
 
-    /// Runs a job until the future is dropped. This is for a node that already serves, and so must outlast a lack of threads.
+    /// Runs a job until the future is dropped. This is for a node that already serves, and so must
+    /// outlast a lack of threads.
     pub async fn run(
         mut self,
         name: &'static str,

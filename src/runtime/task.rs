@@ -1,7 +1,8 @@
-//! Starts tasks without compiling Tokio's task code again for each of them, and lets periodic tasks share their wake-ups.
+//! Starts tasks without compiling Tokio's task code again for each of them, and lets periodic tasks
+//! share their wake-ups.
 //!
-//! Tokio's own functions are generic over the future, and each use adds about 9 KB of code. These box the future first, which costs
-//! one allocation.
+//! Tokio's own functions are generic over the future, and each use adds about 9 KB of code. These
+//! box the future first, which costs one allocation.
 
 use std::time::Duration;
 
@@ -31,7 +32,8 @@ pub fn spawn_local(work: impl Future<Output = ()> + 'static) {
 
 /// Sleeps between two rounds of a periodic task. `period` must be a multiple of [`ALIGNMENT`].
 ///
-/// Waking a thread costs more than most rounds do. The sleep therefore ends at the nearest moment at which the other tasks wake too.
+/// Waking a thread costs more than most rounds do. The sleep therefore ends at the nearest moment
+/// at which the other tasks wake too.
 pub fn sleep_aligned(period: Duration) -> Sleep {
     tokio::time::sleep(aligned_pause(clock::uptime(), period))
 }

@@ -1,4 +1,5 @@
-//! Avro. The types of a schema and its references form one table, in which they refer to each other by index.
+//! Avro. The types of a schema and its references form one table, in which they refer to each other
+//! by index.
 //!
 //! `apache-avro` decodes records. Decision 0050 explains why it does not parse the schemas.
 
@@ -25,7 +26,8 @@ pub(crate) use self::canonical::normalize;
 use self::key::Notes;
 use self::logical::Logical;
 
-/// No document has more levels than this, but references and uses before a definition can nest types without end.
+/// No document has more levels than this, but references and uses before a definition can nest
+/// types without end.
 const NESTING_MAX: usize = 127;
 
 pub(crate) struct Avro {
@@ -145,7 +147,8 @@ fn full_name(name: &str, enclosing: &str) -> String {
     }
 }
 
-/// If the value has the form `{"branch": inner}`, returns the position of the branch and the inner value.
+/// If the value has the form `{"branch": inner}`, returns the position of the branch and the inner
+/// value.
 fn tagged<'a>(branches: &IndexMap<String, usize>, value: &'a Value) -> Option<(usize, &'a Value)> {
     let (name, inner) = value
         .as_object()

@@ -13,7 +13,8 @@ type Pair = (usize, usize);
 pub(crate) struct Comparison {
     path: String,
     reasons: Vec<Rc<str>>,
-    /// The first reason of each pair. A pair in progress counts as compatible, which ends recursion.
+    /// The first reason of each pair. A pair in progress counts as compatible, which ends
+    /// recursion.
     verdicts: HashMap<Pair, Option<Rc<str>>>,
     /// Pairs that count as compatible, perhaps only because an earlier one is still in progress.
     assumed: Vec<Pair>,

@@ -10,7 +10,8 @@ use crate::number::{Exact, is_number};
 /// A double keeps any number of this many digits, unless the exponent is extreme.
 const CERTAIN_DIGITS: usize = 15;
 
-/// The text of each number that may have been rounded, by the address of its value. The values must therefore not move.
+/// The text of each number that may have been rounded, by the address of its value. The values must
+/// therefore not move.
 #[derive(Default)]
 pub(crate) struct Digits(HashMap<*const Value, String>);
 
@@ -73,7 +74,8 @@ pub(crate) fn is_rounded(text: &str) -> bool {
     may_be_rounded(text) && is_number(text) && !text.parse().is_ok_and(is_kept)
 }
 
-/// Turns the numbers that `selects` chooses into strings. Text that is not JSON does not become JSON.
+/// Turns the numbers that `selects` chooses into strings. Text that is not JSON does not become
+/// JSON.
 pub(crate) fn quote(text: &str, selects: fn(&str) -> bool) -> Cow<'_, str> {
     let mut quoted = String::new();
     let mut copied = 0;

@@ -64,7 +64,8 @@ fn strict(text: &str) -> Result<Value, SchemaError> {
     })
 }
 
-/// The positions that `serde_json` drops. The text must have passed [`strict`], which limits the nesting.
+/// The positions that `serde_json` drops. The text must have passed [`strict`], which limits the
+/// nesting.
 fn syntax(text: &str) -> Result<ast::Value<'_>, SchemaError> {
     let parsed =
         jsonc_parser::parse_to_ast(text, &CollectOptions::default(), &ParseOptions::default());

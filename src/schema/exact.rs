@@ -1,6 +1,8 @@
-//! JSON text whose numbers keep their digits. This module is for ottla's own parts, and may change in any release.
+//! JSON text whose numbers keep their digits. This module is for ottla's own parts, and may change
+//! in any release.
 //!
-//! A [`Value`] holds a number as a 64-bit integer or as a double, so it cannot hold 90071992547409.93.
+//! A [`Value`] holds a number as a 64-bit integer or as a double, so it cannot hold
+//! 90071992547409.93.
 
 use std::cmp::Ordering;
 
@@ -10,12 +12,14 @@ use crate::digits::{Digits, is_rounded, quote};
 use crate::number::Exact;
 use crate::{Format, Message, Parsed, RecordError, Schema};
 
-/// Like [`Schema::encode`], but it judges each number as it is written. With JSON Schema, the payload is the given text.
+/// Like [`Schema::encode`], but it judges each number as it is written. With JSON Schema, the
+/// payload is the given text.
 ///
 /// The caller must limit the size of `json`, because its tree takes many times as much memory.
 ///
 /// # Errors
-/// The text is not JSON, does not match the schema, or exceeds one of the [`limits`](crate::limits).
+/// The text is not JSON, does not match the schema, or exceeds one of the
+/// [`limits`](crate::limits).
 pub fn encode(
     schema: &Schema,
     message: &Message,
@@ -24,7 +28,8 @@ pub fn encode(
     encode_with_doubt(schema, message, json, &mut None)
 }
 
-/// Like [`encode`], but it also puts a warning into an empty `doubt` if a number is an unlikely date or time.
+/// Like [`encode`], but it also puts a warning into an empty `doubt` if a number is an unlikely
+/// date or time.
 ///
 /// # Errors
 /// The same as for [`encode`].
@@ -46,14 +51,16 @@ pub fn encode_with_doubt(
     Ok((indexes, payload))
 }
 
-/// Parses JSON as [`Schema::decode`] does: a number that a double would change becomes a string. Returns `None` for other text.
+/// Parses JSON as [`Schema::decode`] does: a number that a double would change becomes a string.
+/// Returns `None` for other text.
 ///
 /// The caller must limit the size of `json`.
 pub fn parse(json: &[u8]) -> Option<Value> {
     serde_json::from_str(&quote(str::from_utf8(json).ok()?, is_rounded)).ok()
 }
 
-/// Whether both values are numbers, and are equal however they are spelled. The strings that [`parse`] makes count as numbers.
+/// Whether both values are numbers, and are equal however they are spelled. The strings that
+/// [`parse`] makes count as numbers.
 ///
 /// A double also equals its longer prints, such as `49.990000000000002` for `49.99`.
 pub fn is_same_number(one: &Value, other: &Value) -> bool {
@@ -65,7 +72,8 @@ pub fn is_same_number(one: &Value, other: &Value) -> bool {
         || (other.is_string() && second.is_print_of(one))
 }
 
-/// Compares two numbers in JSON's syntax with all their digits. Returns `None` if either text is not a number.
+/// Compares two numbers in JSON's syntax with all their digits. Returns `None` if either text is
+/// not a number.
 pub fn compare(one: &str, other: &str) -> Option<Ordering> {
     Some(Exact::parse(one)?.cmp(&Exact::parse(other)?))
 }

@@ -1,8 +1,8 @@
 //! JSON Schema. A schema becomes a table of rules, which refer to each other by index.
 //!
 //! A schema that combines several rules, such as `type` and `enum`, becomes an `allOf` of them.
-//! Confluent's compatibility rules are defined on that form. It simplifies a few keywords and rounds long numbers, so a schema that
-//! has any of them gets a second table for validation.
+//! Confluent's compatibility rules are defined on that form. It simplifies a few keywords and
+//! rounds long numbers, so a schema that has any of them gets a second table for validation.
 
 mod bound;
 mod compatibility;
@@ -42,9 +42,11 @@ pub(crate) struct JsonSchema {
     patterns: patterns::Patterns,
     /// The [`shape`] of each rule.
     shapes: OnceLock<Vec<u64>>,
-    /// The table for validation, if this one is not exact enough. An error in it does not make the schema invalid.
+    /// The table for validation, if this one is not exact enough. An error in it does not make the
+    /// schema invalid.
     for_validation: Option<Box<Result<Self, SchemaError>>>,
-    /// In a table for validation, the resource to which a rule belongs, if that has dynamic anchors.
+    /// In a table for validation, the resource to which a rule belongs, if that has dynamic
+    /// anchors.
     resources: HashMap<usize, usize>,
     /// The rules of each such resource's dynamic anchors, by their names.
     dynamic_anchors: HashMap<usize, HashMap<String, usize>>,
@@ -62,12 +64,14 @@ enum Rule {
     /// The rules of `if`, `then` and `else`.
     Conditional([usize; 3]),
     Typed(Box<Typed>),
-    /// For validation: the dynamic anchor of the outermost resource that has one of this name, or else `fallback`.
+    /// For validation: the dynamic anchor of the outermost resource that has one of this name, or
+    /// else `fallback`.
     Dynamic {
         anchor: String,
         fallback: usize,
     },
-    /// For validation: `rule`, and the rules for the items and the properties that it leaves unevaluated.
+    /// For validation: `rule`, and the rules for the items and the properties that it leaves
+    /// unevaluated.
     Unevaluated {
         rule: usize,
         items: usize,
@@ -133,7 +137,8 @@ pub(crate) fn normalize(canonical: &str) -> Result<String, SchemaError> {
 
 /// Text that is equal for a schema and for what Jackson prints for it.
 ///
-/// Jackson keeps the order of keys, but it respells numbers: `-0.0` becomes `0.0`, and `1.5e1` becomes `15`.
+/// Jackson keeps the order of keys, but it respells numbers: `-0.0` becomes `0.0`, and `1.5e1`
+/// becomes `15`.
 pub(crate) fn key(canonical: &str) -> String {
     match Document::parse(canonical) {
         Ok(document) => spell(&document.root, &Digits::default(), KeyOrder::Kept),
@@ -142,7 +147,8 @@ pub(crate) fn key(canonical: &str) -> String {
     }
 }
 
-/// Text that is equal for equal values, regardless of the order of keys and the spelling of numbers.
+/// Text that is equal for equal values, regardless of the order of keys and the spelling of
+/// numbers.
 fn identity(value: &Value, digits: &Digits) -> String {
     spell(value, digits, KeyOrder::Sorted)
 }

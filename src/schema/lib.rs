@@ -121,7 +121,8 @@ impl Schema {
         }
     }
 
-    /// The text that the registry stores. Equal schemas have equal text, and parsing it yields it again.
+    /// The text that the registry stores. Equal schemas have equal text, and parsing it yields it
+    /// again.
     pub fn canonical(&self) -> &str {
         &self.canonical
     }
@@ -165,7 +166,8 @@ impl Schema {
         }
     }
 
-    /// The reasons why a reader with this schema cannot read the records of `writer`, if there are any.
+    /// The reasons why a reader with this schema cannot read the records of `writer`, if there are
+    /// any.
     pub fn incompatibilities(&self, writer: &Self) -> Vec<String> {
         match (&self.parsed, &writer.parsed) {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.incompatibilities(writer),
@@ -193,7 +195,8 @@ impl Schema {
         }
     }
 
-    /// Returns the message indexes as they are written after the id, and the payload. Only Protobuf has indexes.
+    /// Returns the message indexes as they are written after the id, and the payload. Only Protobuf
+    /// has indexes.
     ///
     /// # Errors
     /// The value does not match the schema, or exceeds one of the [`limits`].

@@ -1,4 +1,5 @@
-//! A JSON number with all its digits, for comparisons without the errors of floating-point arithmetic.
+//! A JSON number with all its digits, for comparisons without the errors of floating-point
+//! arithmetic.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -8,7 +9,8 @@ use serde_json::{Number, Value};
 /// A number that needs more zeros than this is printed with an exponent.
 const PRINTED_ZEROS_MAX: usize = 20;
 
-/// The number `digits` * 10 ^ `exponent`. Each number has one form, so equal numbers have equal fields.
+/// The number `digits` * 10 ^ `exponent`. Each number has one form, so equal numbers have equal
+/// fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Exact {
     is_negative: bool,
@@ -55,7 +57,8 @@ impl Exact {
         self.exponent >= 0
     }
 
-    /// Whether `value` is a double, and printing it with as many digits as this number has yields this number.
+    /// Whether `value` is a double, and printing it with as many digits as this number has yields
+    /// this number.
     ///
     /// This holds for `0.10000000000000001`, which is how C prints 0.1 with 17 digits.
     pub(crate) fn is_print_of(&self, value: &Value) -> bool {

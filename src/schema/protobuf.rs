@@ -1,6 +1,7 @@
 //! Protobuf. `protox-parse` reads source text, and `prost-reflect` handles records.
 //!
-//! Printing and comparing use only the syntax trees and the names of types, so they work for a schema that a compiler would reject.
+//! Printing and comparing use only the syntax trees and the names of types, so they work for a
+//! schema that a compiler would reject.
 
 mod builtin;
 mod compatibility;
@@ -51,7 +52,8 @@ pub(crate) struct Protobuf {
     /// The position of the schema's own file.
     own: usize,
     names: Names,
-    /// The first reason why clients cannot compile the schema's own file, of those that [`link`] looks for.
+    /// The first reason why clients cannot compile the schema's own file, of those that [`link`]
+    /// looks for.
     pub(crate) flaw: Option<SchemaError>,
     pool: OnceLock<Result<DescriptorPool, String>>,
 }

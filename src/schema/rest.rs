@@ -6,11 +6,12 @@ use crate::digits::Digits;
 use crate::protobuf::Forms;
 use crate::{Message, Parsed, RecordError, Schema, exact, limits};
 
-/// Like [`exact::encode`], but an Avro value is in the JSON encoding of Avro's specification, and a Protobuf field may also be in
-/// Protobuf's standard JSON.
+/// Like [`exact::encode`], but an Avro value is in the JSON encoding of Avro's specification, and a
+/// Protobuf field may also be in Protobuf's standard JSON.
 ///
-/// Avro's encoding writes bytes as one character each, also those of a decimal. Many such strings are valid base64 as well, so the value
-/// alone cannot tell which form is meant. A decimal may also be a JSON number.
+/// Avro's encoding writes bytes as one character each, also those of a decimal. Many such strings
+/// are valid base64 as well, so the value alone cannot tell which form is meant. A decimal may also
+/// be a JSON number.
 ///
 /// # Errors
 /// The text is not JSON, does not match the schema, or exceeds one of the [`limits`].
@@ -44,7 +45,8 @@ fn with_value<T>(
     encode(&value, &digits)
 }
 
-/// Estimates the size of the tree of `json` without building it, because it can take a hundred times as much memory as the text.
+/// Estimates the size of the tree of `json` without building it, because it can take a hundred
+/// times as much memory as the text.
 fn check_tree_size(json: &[u8]) -> Result<(), RecordError> {
     /// An array or object starts with room for this many values.
     const CAPACITY_MIN: usize = 4;
@@ -68,7 +70,8 @@ mod tests {
     use super::*;
     use crate::Format;
 
-    /// The tree of one value in a request could take hundreds of megabytes, because it was measured only after it was built.
+    /// The tree of one value in a request could take hundreds of megabytes, because it was measured
+    /// only after it was built.
     #[test]
     fn a_value_is_refused_before_its_tree_is_built() {
         let schema = Schema::parse(Format::Json, "{}", &[]).unwrap();

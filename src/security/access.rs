@@ -1,8 +1,10 @@
-//! The node's access control: applies the authorizer to the latest metadata, and remembers who was denied what.
+//! The node's access control: applies the authorizer to the latest metadata, and remembers who was
+//! denied what.
 //!
 //! - A1: with an authorizer, nothing is done for a principal that its rules deny.
-//! - Releases before feature level 4 took `authorizer.class.name` and ignored it. In such a cluster denials are only noted until
-//!   `ottla cluster upgrade`. A new cluster has no level until its first nodes have all registered, and enforces meanwhile.
+//! - Releases before feature level 4 took `authorizer.class.name` and ignored it. In such a cluster
+//!   denials are only noted until `ottla cluster upgrade`. A new cluster has no level until its
+//!   first nodes have all registered, and enforces meanwhile.
 
 mod denials;
 
@@ -23,11 +25,13 @@ use super::authorizer::{Authorizer, Caller, Resource, Verdict};
 use super::{principal, shortened};
 use denials::{Denials, LogAction};
 
-/// The resource type under which `DescribeConfigs` tells [`Access::status`]. Kafka has no such number.
+/// The resource type under which `DescribeConfigs` tells [`Access::status`]. Kafka has no such
+/// number.
 pub const STATUS_RESOURCE: i8 = 111;
 /// The name of its entry whose value is an [`AccessStatus`] in JSON.
 pub const STATUS_ENTRY: &str = "status";
-/// The name of the entry whose value is the principal and the address of the caller, as a pair in JSON.
+/// The name of the entry whose value is the principal and the address of the caller, as a pair in
+/// JSON.
 pub const CALLER_ENTRY: &str = "caller";
 /// The name of each entry whose value is a [`Denial`].
 pub const DENIAL_ENTRY: &str = "denial";
@@ -53,7 +57,8 @@ pub struct AccessStatus {
     pub allows_without_acl: bool,
     /// Whether there were more denials than the node remembers.
     pub has_more_denials: bool,
-    /// Whether `ClusterAction` is reserved for those who prove the cluster secret. Older releases do not report it.
+    /// Whether `ClusterAction` is reserved for those who prove the cluster secret. Older releases
+    /// do not report it.
     #[serde(default)]
     pub knows_nodes: Option<bool>,
 }
@@ -93,8 +98,9 @@ impl Access {
         self.is_loaded.store(true, Ordering::Release);
     }
 
-    /// Whether the caller has to wait until the node has caught up with the cluster's ACLs. Until then only super users are served,
-    /// as in Kafka. Client listeners open later, so this concerns only HTTP and the quorum's listener.
+    /// Whether the caller has to wait until the node has caught up with the cluster's ACLs. Until
+    /// then only super users are served, as in Kafka. Client listeners open later, so this concerns
+    /// only HTTP and the quorum's listener.
     pub fn is_too_early_for(&self, principal: &str) -> bool {
         let config = self
             .config
@@ -130,7 +136,8 @@ impl Access {
         self.decide(caller, operation, resource, |_, _| {})
     }
 
-    /// Whether the caller is a super user, or an ACL lets it describe the cluster. The absence of rules is not enough.
+    /// Whether the caller is a super user, or an ACL lets it describe the cluster. The absence of
+    /// rules is not enough.
     pub(super) fn is_operator(&self, caller: Caller<'_>) -> bool {
         self.config.as_ref().is_some_and(|config| {
             let image = self.metadata.load();
@@ -266,8 +273,9 @@ pub fn is_enforced(image: &MetadataImage) -> bool {
 
 /// The reason why a node does not ask for `user` as the first administrator, if there is one.
 ///
-/// Beside other users, it asks only while anonymous clients may do everything, as in the first step of securing a cluster. Otherwise
-/// an upgrade or the deletion of a user could turn a forgotten password into that of a super user.
+/// Beside other users, it asks only while anonymous clients may do everything, as in the first step
+/// of securing a cluster. Otherwise an upgrade or the deletion of a user could turn a forgotten
+/// password into that of a super user.
 pub fn obstacle_to_administrator(
     user: &str,
     authorizer: Option<&AuthorizerConfig>,

@@ -1,7 +1,7 @@
 //! The files, variables and token endpoints that a node lets mirrors use.
 //!
-//! Whoever creates a mirror also chooses the host that receives its credentials. The limits of the config providers cannot serve here,
-//! because they have to admit the node's own passwords.
+//! Whoever creates a mirror also chooses the host that receives its credentials. The limits of the
+//! config providers cannot serve here, because they have to admit the node's own passwords.
 
 use std::path::{Component, Path};
 
@@ -22,7 +22,8 @@ impl Allowlist {
     }
 
     /// # Errors
-    /// The list does not have exactly this URL. The message leaves it out, because it may hold a password.
+    /// The list does not have exactly this URL. The message leaves it out, because it may hold a
+    /// password.
     pub fn check_endpoint(&self, url: &str) -> Result<(), String> {
         self.check(url, "the URL of the token endpoint")
     }
@@ -30,7 +31,8 @@ impl Allowlist {
     /// Reads `file:PATH` or `env:NAME`.
     ///
     /// # Errors
-    /// It is not allowed, or has no text. The message does not reveal whether a forbidden file exists.
+    /// It is not allowed, or has no text. The message does not reveal whether a forbidden file
+    /// exists.
     pub fn read(&self, reference: &str) -> Result<Secret, String> {
         match reference.split_once(':') {
             Some(("file", path)) => self.read_file(Path::new(path), reference),

@@ -1,6 +1,7 @@
 //! The audit log: one JSON line for each administrative act, written by a thread of its own.
 //!
-//! - A request is answered after its lines are written. If the disk hangs, administration waits; nothing is dropped.
+//! - A request is answered after its lines are written. If the disk hangs, administration waits;
+//!   nothing is dropped.
 //! - The file is opened for each write, so it can be rotated by renaming it.
 
 use std::fs::{File, OpenOptions};

@@ -1,4 +1,5 @@
-//! The certificate authority of `ottla cluster init`. It issues certificates for servers only (decision 0060).
+//! The certificate authority of `ottla cluster init`. It issues certificates for servers only
+//! (decision 0060).
 
 use std::path::Path;
 use std::time::Duration;
@@ -39,7 +40,8 @@ struct Signer {
 }
 
 impl Authority {
-    /// Creates an authority, and also returns its key and certificate as PEM. A random id in its name tells it from others in an error.
+    /// Creates an authority, and also returns its key and certificate as PEM. A random id in its
+    /// name tells it from others in an error.
     ///
     /// # Errors
     /// The cryptographic library fails.
@@ -174,7 +176,8 @@ impl Authority {
         Ok(text.into())
     }
 
-    /// Checks that a node can use a key store, and that a client would accept it now for each of the names.
+    /// Checks that a node can use a key store, and that a client would accept it now for each of
+    /// the names.
     ///
     /// # Errors
     /// The reason why not.

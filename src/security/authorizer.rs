@@ -1,9 +1,12 @@
-//! Whether a principal may do something to a resource: the rules of Kafka's `StandardAuthorizer`, in their order. Pure.
+//! Whether a principal may do something to a resource: the rules of Kafka's `StandardAuthorizer`,
+//! in their order. Pure.
 //!
 //! 1. Nodes and super users may do everything.
 //! 2. An ACL that denies goes before every one that allows.
-//! 3. An ACL that allows Read, Write, Delete or Alter also allows Describe, and `AlterConfigs` allows `DescribeConfigs`. Denying implies nothing.
-//! 4. A resource that no ACL covers, whoever it is for, is open only with `allow.everyone.if.no.acl.found`.
+//! 3. An ACL that allows Read, Write, Delete or Alter also allows Describe, and `AlterConfigs`
+//!    allows `DescribeConfigs`. Denying implies nothing.
+//! 4. A resource that no ACL covers, whoever it is for, is open only with
+//!    `allow.everyone.if.no.acl.found`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -130,9 +133,11 @@ impl<'a> Authorizer<'a> {
         }
     }
 
-    /// Whether there is a name of a topic that the caller may write to: such a caller gets a producer id.
+    /// Whether there is a name of a topic that the caller may write to: such a caller gets a
+    /// producer id.
     pub fn may_write_any_topic(&self, caller: Caller<'_>) -> bool {
-        // Kafka asks about this very name, which finds super users, wildcards and `allow.everyone.if.no.acl.found`.
+        // Kafka asks about this very name, which finds super users, wildcards and
+        // `allow.everyone.if.no.acl.found`.
         if self
             .judge(caller, Operation::Write, Resource::Topic("hardcode"))
             .is_allowed()
@@ -155,10 +160,12 @@ impl<'a> Authorizer<'a> {
         })
     }
 
-    /// Finds a principal that may read a share group's dead letters in the topic `letters`, but may not read their `source`. An ACL
-    /// that names `letters` exactly is a deliberate exception, unless the principal can itself choose where the group's letters go.
+    /// Finds a principal that may read a share group's dead letters in the topic `letters`, but may
+    /// not read their `source`. An ACL that names `letters` exactly is a deliberate exception,
+    /// unless the principal can itself choose where the group's letters go.
     ///
-    /// Only the principals and hosts that the ACLs of these resources name can differ from everybody else, so only they are tried.
+    /// Only the principals and hosts that the ACLs of these resources name can differ from
+    /// everybody else, so only they are tried.
     pub(crate) fn dead_letter_eavesdropper(
         &self,
         group: &str,

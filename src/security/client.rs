@@ -1,4 +1,5 @@
-//! How this process secures a connection that it opens, and the client's side of the SASL mechanisms.
+//! How this process secures a connection that it opens, and the client's side of the SASL
+//! mechanisms.
 
 use std::sync::Arc;
 
@@ -84,7 +85,8 @@ impl Login {
 }
 
 impl Conversation<'_> {
-    /// Takes the server's message. Returns the next one to send, or `None` once the login is complete.
+    /// Takes the server's message. Returns the next one to send, or `None` once the login is
+    /// complete.
     ///
     /// # Errors
     /// The server has broken the protocol, or has not proven itself.

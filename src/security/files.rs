@@ -1,4 +1,5 @@
-//! Files with secrets, read as people save them: with a byte-order mark, in UTF-16, with a line end of any kind.
+//! Files with secrets, read as people save them: with a byte-order mark, in UTF-16, with a line end
+//! of any kind.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -42,7 +43,8 @@ pub fn read_secret(path: &Path) -> Result<Secret, SetupError> {
     }
 }
 
-/// Whether a password has white space that was probably saved with it by accident. It is part of the password all the same.
+/// Whether a password has white space that was probably saved with it by accident. It is part of
+/// the password all the same.
 pub fn has_stray_space(password: &Secret) -> bool {
     let text = password.expose();
     text != text.trim() || text.contains(['\r', '\n'])

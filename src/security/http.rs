@@ -1,4 +1,5 @@
-//! Builds every HTTP client of ottla: for object stores, token issuers, outside registries and the pages of the debug bundle.
+//! Builds every HTTP client of ottla: for object stores, token issuers, outside registries and the
+//! pages of the debug bundle.
 
 use std::error::Error;
 use std::io;
@@ -69,7 +70,8 @@ impl From<reqwest::Error> for HttpError {
     }
 }
 
-/// The settings that every client starts from. It names ottla as its `User-Agent`, ignores proxy variables and follows no redirects.
+/// The settings that every client starts from. It names ottla as its `User-Agent`, ignores proxy
+/// variables and follows no redirects.
 pub fn builder(tls: ClientConfig) -> ClientBuilder {
     Client::builder()
         .tls_backend_preconfigured(tls)
@@ -79,8 +81,8 @@ pub fn builder(tls: ClientConfig) -> ClientBuilder {
         .redirect(Policy::none())
 }
 
-/// A client that ignores proxy variables. Without `tls` it trusts no HTTPS server. Each request, with its redirects and its body,
-/// may take `within`.
+/// A client that ignores proxy variables. Without `tls` it trusts no HTTPS server. Each request,
+/// with its redirects and its body, may take `within`.
 ///
 /// # Errors
 /// The client cannot be built.

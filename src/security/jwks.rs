@@ -1,8 +1,8 @@
 //! The keys of a token issuer: read from a file or fetched from a URL, cached, and renewed.
 //!
 //! - A failed fetch leaves the cached keys in use: an issuer that is away locks nobody out.
-//! - A token with an unknown key causes a fetch and waits for it, so the issuer can rotate keys at any time. Fetches keep a distance,
-//!   whatever tokens come.
+//! - A token with an unknown key causes a fetch and waits for it, so the issuer can rotate keys at
+//!   any time. Fetches keep a distance, whatever tokens come.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -62,7 +62,8 @@ pub(super) struct Issuer {
 }
 
 impl Issuer {
-    /// A file is read at once; a URL is first fetched by [`Issuer::follow`]. Without `tls`, the system's authorities are trusted.
+    /// A file is read at once; a URL is first fetched by [`Issuer::follow`]. Without `tls`, the
+    /// system's authorities are trusted.
     pub(super) fn new(
         config: &TokenConfig,
         tls: Option<&TlsConfig>,

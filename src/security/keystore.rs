@@ -1,5 +1,5 @@
-//! Certificates and private keys out of PEM, PKCS12, JKS and DER. The content says which of them it is: `keytool` writes PKCS12 whatever
-//! the file is called.
+//! Certificates and private keys out of PEM, PKCS12, JKS and DER. The content says which of them it
+//! is: `keytool` writes PKCS12 whatever the file is called.
 
 mod encrypted;
 mod java;

@@ -1,6 +1,8 @@
-//! Who is it, and may they: TLS, the SASL mechanisms, the authorizer and the audit log. `net` carries the bytes, handlers ask.
+//! Who is it, and may they: TLS, the SASL mechanisms, the authorizer and the audit log. `net`
+//! carries the bytes, handlers ask.
 //!
-//! - A2: on a listener that authenticates, nothing but `ApiVersions` and the login is answered before the login has succeeded.
+//! - A2: on a listener that authenticates, nothing but `ApiVersions` and the login is answered
+//!   before the login has succeeded.
 //! - A3: no password, key or token appears in a log, an answer or a dump.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.

@@ -1,7 +1,8 @@
 //! Decides the logins of the HTTP listener, which has no users of its own.
 //!
-//! A password or a token is right only if some client listener would let the same client in with it. If that listener also requires
-//! a certificate, the client must have shown one that the listener trusts.
+//! A password or a token is right only if some client listener would let the same client in with
+//! it. If that listener also requires a certificate, the client must have shown one that the
+//! listener trusts.
 
 use std::collections::BTreeSet;
 
@@ -45,8 +46,8 @@ impl Security {
 }
 
 impl<'a> Logins<'a> {
-    /// Whether a certificate is a login by itself. It is not if the client listeners take certificates only together with a password
-    /// or a token.
+    /// Whether a certificate is a login by itself. It is not if the client listeners take
+    /// certificates only together with a password or a token.
     pub fn is_certificate_enough(self) -> bool {
         let listeners = self.security.listeners.iter();
         let mut asking = listeners.filter(|policy| {
@@ -59,8 +60,8 @@ impl<'a> Logins<'a> {
             || asking.any(|policy| !policy.requires_login && policy.trusts(self.certificates))
     }
 
-    /// Whether the HTTP listener would accept the certificates in a handshake now. They may have expired since the client's
-    /// handshake, or the trust store may have been replaced.
+    /// Whether the HTTP listener would accept the certificates in a handshake now. They may have
+    /// expired since the client's handshake, or the trust store may have been replaced.
     pub fn is_certificate_trusted(self) -> bool {
         self.security.http.trusts(self.certificates)
     }
@@ -114,7 +115,8 @@ impl<'a> Logins<'a> {
         Err(refusal)
     }
 
-    /// The listeners at which this client would get as far as a login, and the refusal in case none of them has its kind of login.
+    /// The listeners at which this client would get as far as a login, and the refusal in case none
+    /// of them has its kind of login.
     fn reachable(self, otherwise: &str) -> (impl Iterator<Item = &'a Policy>, Refusal) {
         let with_logins = self
             .security

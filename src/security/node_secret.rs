@@ -1,4 +1,5 @@
-//! The secret that nodes share, as a SCRAM credential: both sides prove that they have it, and neither sends it.
+//! The secret that nodes share, as a SCRAM credential: both sides prove that they have it, and
+//! neither sends it.
 
 use std::path::Path;
 

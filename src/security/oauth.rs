@@ -1,6 +1,7 @@
 //! Fetches a token with client credentials (RFC 6749, section 4.4).
 //!
-//! Redirects are not followed, because they lead away from the URL that the node allows. No error repeats the URL or the answer (A3).
+//! Redirects are not followed, because they lead away from the URL that the node allows. No error
+//! repeats the URL or the answer (A3).
 
 use std::error::Error;
 use std::time::Duration;
@@ -28,7 +29,8 @@ const REFUSALS: [&str; 6] = [
 
 /// Returns a token and its lifetime, which is zero if the endpoint names none.
 ///
-/// A failure is also logged, because a caller that still has a valid token goes on without reporting it.
+/// A failure is also logged, because a caller that still has a valid token goes on without
+/// reporting it.
 ///
 /// # Errors
 /// The endpoint cannot be reached, or gives no token.

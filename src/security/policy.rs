@@ -84,7 +84,8 @@ pub struct Policy {
     /// The largest request before the login.
     pub login_frame_bytes: u32,
     pub(super) admitted: Admitted,
-    /// On the quorum's listener, the rules that let operators connect although they are not `admitted`.
+    /// On the quorum's listener, the rules that let operators connect although they are not
+    /// `admitted`.
     pub(super) operators: Option<Access>,
     /// The listener's own, so that a flood of handshakes on one port does not hold up another.
     pub(super) worker: Option<Worker>,
@@ -130,8 +131,9 @@ impl Policy {
             .await
     }
 
-    /// Checks that a principal may keep its connection. Besides nodes, the quorum's listener accepts authenticated users who may
-    /// describe the cluster. All other users stay out, so that they cannot use up the connections and memory that elections need.
+    /// Checks that a principal may keep its connection. Besides nodes, the quorum's listener
+    /// accepts authenticated users who may describe the cluster. All other users stay out, so that
+    /// they cannot use up the connections and memory that elections need.
     ///
     /// # Errors
     /// The listener is not for this principal.
@@ -150,7 +152,8 @@ impl Policy {
         }
     }
 
-    /// Checks that a principal may use all of the listener. On the quorum's listener, that includes the calls between nodes.
+    /// Checks that a principal may use all of the listener. On the quorum's listener, that includes
+    /// the calls between nodes.
     ///
     /// # Errors
     /// The principal is not a node.

@@ -1,4 +1,5 @@
-//! Keeps a node's certificates up to date, with their files and with the stores that `kafka-configs` has set for this node.
+//! Keeps a node's certificates up to date, with their files and with the stores that
+//! `kafka-configs` has set for this node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,7 +68,8 @@ impl Renewal {
         let overrides = self.overrides();
         for one in &self.listeners {
             let name = &one.listener;
-            // `check` has refused settings that do not resolve, unless the node's file has changed since.
+            // `check` has refused settings that do not resolve, unless the node's file has changed
+            // since.
             let config = self.wanted(one, &overrides).ok();
             one.server
                 .refresh(config.as_ref(), &format!("listener {name}"));

@@ -1,6 +1,7 @@
 //! SCRAM (RFC 5802, RFC 7677), both sides. Nonces and salts come in as arguments. Pure.
 //!
-//! As in Kafka there is no channel binding, and names and passwords are taken as they are, without `SASLprep`.
+//! As in Kafka there is no channel binding, and names and passwords are taken as they are, without
+//! `SASLprep`.
 
 use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
@@ -83,7 +84,8 @@ impl SaltedPassword {
     }
 }
 
-/// Whether a password in the clear is the one that a credential was made of. As slow as [`SaltedPassword::derive`].
+/// Whether a password in the clear is the one that a credential was made of. As slow as
+/// [`SaltedPassword::derive`].
 pub fn is_password(hash: ScramHash, credential: &Credential, password: &[u8]) -> bool {
     let salted = SaltedPassword::derive(hash, password, &credential.salt, credential.iterations);
     hashed(hash, &salted.client_key())
@@ -172,7 +174,8 @@ impl Server {
         self.verify_with(&self.credential, message)
     }
 
-    /// Like [`Self::verify`], for a credential that has the salt and the iterations of the challenge.
+    /// Like [`Self::verify`], for a credential that has the salt and the iterations of the
+    /// challenge.
     pub(crate) fn verify_with(
         &self,
         credential: &Credential,
@@ -225,7 +228,8 @@ impl Client {
     /// The final message. `salt` makes the salted password of the server's salt and iterations.
     ///
     /// # Errors
-    /// The challenge is malformed, of another exchange, or asks for an unsafe or endless derivation.
+    /// The challenge is malformed, of another exchange, or asks for an unsafe or endless
+    /// derivation.
     pub fn prove(
         &self,
         challenge: &[u8],

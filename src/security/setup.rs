@@ -1,4 +1,5 @@
-//! Makes a node's security out of its settings. Every file is read here, so that a wrong one stops the start with its name.
+//! Makes a node's security out of its settings. Every file is read here, so that a wrong one stops
+//! the start with its name.
 
 use std::sync::Arc;
 
@@ -62,7 +63,8 @@ impl Security {
         Self::start_reporting(node, metadata, &Problems::default())
     }
 
-    /// Like [`Security::start`], and reports later failures of certificates, token keys and the audit log into `problems`.
+    /// Like [`Security::start`], and reports later failures of certificates, token keys and the
+    /// audit log into `problems`.
     ///
     /// # Errors
     /// [`SetupError`].
@@ -126,14 +128,15 @@ impl Security {
         }))
     }
 
-    /// Tells the node's security that the metadata is up to date. From now on it applies the ACLs to HTTP clients, and it uses the
-    /// stores that `kafka-configs` has set.
+    /// Tells the node's security that the metadata is up to date. From now on it applies the ACLs
+    /// to HTTP clients, and it uses the stores that `kafka-configs` has set.
     pub fn metadata_loaded(&self) {
         self.renewal.refresh();
         self.access.loaded();
     }
 
-    /// Checks that this node could use the stores that its dynamic settings would name after `change`.
+    /// Checks that this node could use the stores that its dynamic settings would name after
+    /// `change`.
     ///
     /// # Errors
     /// [`SetupError`].
@@ -230,7 +233,8 @@ impl Builder<'_> {
         let users = Users {
             config: listener.sasl.clone(),
             issuer,
-            // On every listener: while a roll changes the inter-broker listener, nodes use different ones.
+            // On every listener: while a roll changes the inter-broker listener, nodes use
+            // different ones.
             node_secret: self.secret.clone(),
             metadata: self.metadata.clone(),
             offered_hashes: offered_hashes.collect(),
@@ -250,7 +254,8 @@ impl Builder<'_> {
         })
     }
 
-    /// Whoever counts as a node on the quorum's port can do anything to the cluster, whatever the ACLs say.
+    /// Whoever counts as a node on the quorum's port can do anything to the cluster, whatever the
+    /// ACLs say.
     fn quorum_policy(&mut self) -> Result<Policy, SetupError> {
         let config = self.config;
         let mut policy = self.policy(&config.quorum)?;
@@ -288,7 +293,8 @@ impl Builder<'_> {
         })
     }
 
-    /// `may_be_plain`: on the way from plain to secured, this listener of other nodes may have neither TLS nor logins yet.
+    /// `may_be_plain`: on the way from plain to secured, this listener of other nodes may have
+    /// neither TLS nor logins yet.
     fn dialling(
         &mut self,
         listener: &ListenerSecurity,

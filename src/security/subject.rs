@@ -1,4 +1,5 @@
-//! From a client's certificate to a user name: its subject as Java writes it (RFC 2253), then `ssl.principal.mapping.rules`. Pure.
+//! From a client's certificate to a user name: its subject as Java writes it (RFC 2253), then
+//! `ssl.principal.mapping.rules`. Pure.
 //!
 //! ACLs that were made for Kafka name users in exactly this form.
 

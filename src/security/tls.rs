@@ -1,7 +1,9 @@
-//! rustls's configurations out of a listener's or a client's stores, made anew when the files change.
+//! rustls's configurations out of a listener's or a client's stores, made anew when the files
+//! change.
 //!
 //! - New files count for new connections; open ones go on.
-//! - Files that don't work (a new certificate whose key is not there yet) leave the last good ones in use.
+//! - Files that don't work (a new certificate whose key is not there yet) leave the last good ones
+//!   in use.
 //! - Sessions are not resumed: every connection shows a certificate that is valid and trusted now.
 
 mod authorities;
@@ -111,7 +113,8 @@ impl<T> Loaded<T> {
 pub struct Tls<T> {
     build: Build<T>,
     loaded: ArcSwap<Loaded<T>>,
-    /// What the last refresh found, even if it did not work. The stores are `None` if they could not be read.
+    /// What the last refresh found, even if it did not work. The stores are `None` if they could
+    /// not be read.
     seen: Mutex<(TlsConfig, Option<StoreBytes>)>,
     failure: ArcSwapOption<String>,
 }
@@ -145,7 +148,8 @@ impl ServerTls {
         trust.check(own, chain, now())
     }
 
-    /// Whether the listener would refuse its own certificate from another node, because that is for servers only.
+    /// Whether the listener would refuse its own certificate from another node, because that is for
+    /// servers only.
     pub(super) fn is_for_servers_only(&self) -> bool {
         use rustls::CertificateError::{InvalidPurpose, InvalidPurposeContext};
         matches!(
@@ -194,8 +198,8 @@ impl<T> Tls<T> {
         self.failure.load_full()
     }
 
-    /// Loads the stores again if they have changed, or if `config` names others. Contents are compared, so it does not matter how
-    /// a file is replaced. `role` is for the log.
+    /// Loads the stores again if they have changed, or if `config` names others. Contents are
+    /// compared, so it does not matter how a file is replaced. `role` is for the log.
     pub(super) fn refresh(&self, config: Option<&TlsConfig>, role: &str) {
         let mut seen = self.seen.lock();
         let config = config.unwrap_or(&seen.0).clone();
@@ -277,7 +281,8 @@ fn client(
     Ok(client)
 }
 
-/// With those of the configured cipher suites that rustls has: lists written for Java also name older ones.
+/// With those of the configured cipher suites that rustls has: lists written for Java also name
+/// older ones.
 fn provider(config: &TlsConfig) -> Result<Arc<CryptoProvider>, SetupError> {
     let mut provider = trust::provider();
     provider.cipher_suites.retain(|suite| {

@@ -1,7 +1,9 @@
-//! Checks signed JSON web tokens (RFC 7515, 7519). The jsonwebtoken crate reads the keys and verifies the signatures. This file checks the
-//! claims, because the crate would read the system clock for that. Pure.
+//! Checks signed JSON web tokens (RFC 7515, 7519). The jsonwebtoken crate reads the keys and
+//! verifies the signatures. This file checks the claims, because the crate would read the system
+//! clock for that. Pure.
 //!
-//! - Only public-key algorithms are accepted, and the key's own type decides which: a token can't choose `none` or a shared secret.
+//! - Only public-key algorithms are accepted, and the key's own type decides which: a token can't
+//!   choose `none` or a shared secret.
 //! - Claims are looked at only after the signature has been verified.
 
 mod key;

@@ -1,10 +1,13 @@
 //! Checks the other side's certificate: rustls's rules, and where Java's differ from them.
 //!
-//! - A certificate that is itself in the trust store is accepted while it is valid. `openssl req -x509` marks its certificates as
-//!   authorities, which rustls would refuse as a server's or a client's own.
-//! - Only an authority's certificate vouches for others. rustls would let any in the trust store sign, and so name any user.
+//! - A certificate that is itself in the trust store is accepted while it is valid.
+//!   `openssl req -x509` marks its certificates as authorities, which rustls would refuse as a
+//!   server's or a client's own.
+//! - Only an authority's certificate vouches for others. rustls would let any in the trust store
+//!   sign, and so name any user.
 //! - The check of the host name can be turned off.
-//! - With `ssl.allow.legacy.certificates`, AWS-LC verifies the kinds of certificates that rustls refuses to look at.
+//! - With `ssl.allow.legacy.certificates`, AWS-LC verifies the kinds of certificates that rustls
+//!   refuses to look at.
 
 mod legacy;
 mod signature;
@@ -99,7 +102,8 @@ impl ServerTrust {
         let named = ParsedCertificate::try_from(own);
         let named = named.map_err(|_| CertificateError::NotValidForName.into());
         match (named.and_then(|own| verify_server_name(&own, name)), name) {
-            // rustls does not apply an authority's name constraints to `CN`, so AWS-LC has to accept the chain too.
+            // rustls does not apply an authority's name constraints to `CN`, so AWS-LC has to
+            // accept the chain too.
             (Err(_), ServerName::DnsName(host))
                 if self.allows_legacy && legacy::names_host(own, host.as_ref()) =>
             {
@@ -208,8 +212,8 @@ fn is_legacy(own: &CertificateDer<'_>) -> bool {
     parsed(own).is_some_and(|own| own.version() == X509Version::V1 || own.is_ca())
 }
 
-/// rustls refuses a legacy certificate for its kind before it looks at the issuer. That error advises a setting, which cannot help if the
-/// certificate is not trusted either.
+/// rustls refuses a legacy certificate for its kind before it looks at the issuer. That error
+/// advises a setting, which cannot help if the certificate is not trusted either.
 fn refuse_foreign_legacy(
     listed: &[CertificateDer<'static>],
     own: &CertificateDer<'_>,

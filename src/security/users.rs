@@ -1,4 +1,5 @@
-//! The server's side of the SASL mechanisms of one listener: from a client's messages to its principal.
+//! The server's side of the SASL mechanisms of one listener: from a client's messages to its
+//! principal.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,7 +49,8 @@ impl Refusal {
     }
 }
 
-/// What a client whose login failed is told: Kafka's texts, which do not say whether the user exists.
+/// What a client whose login failed is told: Kafka's texts, which do not say whether the user
+/// exists.
 pub fn told(mechanism: Mechanism) -> String {
     match mechanism {
         Mechanism::Plain => "Authentication failed: Invalid username or password".to_owned(),
@@ -123,7 +125,8 @@ impl Users {
         self.metadata.load().version().0
     }
 
-    /// Whether a principal that has logged in with `mechanism` was a user in the metadata, and no longer has any password there.
+    /// Whether a principal that has logged in with `mechanism` was a user in the metadata, and no
+    /// longer has any password there.
     pub fn is_deleted(&self, principal: &str, mechanism: Mechanism) -> bool {
         let was_stored = match mechanism {
             Mechanism::Scram(_) => true,
@@ -246,7 +249,8 @@ impl Users {
         ))
     }
 
-    /// Checks a password in the clear: against the users of the JAAS line if it has any, else against the SCRAM users.
+    /// Checks a password in the clear: against the users of the JAAS line if it has any, else
+    /// against the SCRAM users.
     pub(super) async fn check_password(
         &self,
         user: &str,
@@ -265,8 +269,9 @@ impl Users {
         verdict(user, is_right)
     }
 
-    /// The stored passwords of a user that PLAIN accepts. Operators change a password for the mechanisms that are in use, so the one
-    /// of another mechanism may be outdated. It counts only if the user has no other.
+    /// The stored passwords of a user that PLAIN accepts. Operators change a password for the
+    /// mechanisms that are in use, so the one of another mechanism may be outdated. It counts only
+    /// if the user has no other.
     pub(super) fn hashes_for_plain(&self, user: &str) -> BTreeSet<ScramHash> {
         let image = self.metadata.load();
         let mut offered = self.offered_hashes.iter();

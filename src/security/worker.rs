@@ -1,4 +1,5 @@
-//! A thread for work that no data core has time for: handshakes, password hashes, reading certificates and keys.
+//! A thread for work that no data core has time for: handshakes, password hashes, reading
+//! certificates and keys.
 
 use std::io;
 use std::sync::Arc;
@@ -41,13 +42,15 @@ impl Worker {
 
     /// Runs `work` and waits for it. Returns `None` if the thread has ended.
     ///
-    /// Dropping the returned future drops `work` at once, or after its current step. It never waits for the thread.
+    /// Dropping the returned future drops `work` at once, or after its current step. It never waits
+    /// for the thread.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
-        // The task must not own `work`. Tokio drops an aborted task only when its turn comes, so an evicted connection would keep its
-        // socket while the thread is busy with other handshakes. Without the box, the weak reference would keep its memory too.
+        // The task must not own `work`. Tokio drops an aborted task only when its turn comes, so an
+        // evicted connection would keep its socket while the thread is busy with other handshakes.
+        // Without the box, the weak reference would keep its memory too.
         let owned = Arc::new(Mutex::new(Box::pin(work)));
         let borrowed = Arc::downgrade(&owned);
         let task = std::future::poll_fn(move |cx| match borrowed.upgrade() {
@@ -68,8 +71,9 @@ mod tests {
 
     use super::*;
 
-    /// Regression: the socket of an evicted connection stayed open until the worker had served all handshakes that were queued before the
-    /// eviction. A flood therefore held more sockets than the limit allows.
+    /// Regression: the socket of an evicted connection stayed open until the worker had served all
+    /// handshakes that were queued before the eviction. A flood therefore held more sockets than
+    /// the limit allows.
     #[tokio::test]
     async fn abandoned_work_is_dropped_at_once_while_the_thread_is_busy() {
         let worker = Worker::start("test").unwrap();

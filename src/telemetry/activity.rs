@@ -1,11 +1,13 @@
-//! What is going on in a node now, as `ottla top` and the console ask for it (docs/formats/protocol-extensions.md).
+//! What is going on in a node now, as `ottla top` and the console ask for it
+//! (docs/formats/protocol-extensions.md).
 //!
-//! Each partition is reported by its leader and each group by its coordinator, so sums over nodes count nothing twice.
-//! Rates are per second, over the last five to ten seconds.
+//! Each partition is reported by its leader and each group by its coordinator, so sums over nodes
+//! count nothing twice. Rates are per second, over the last five to ten seconds.
 
 use serde::{Deserialize, Serialize};
 
-/// The resource type of `DescribeConfigs`. The resource's name is a [`Section`], and each entry is one row as JSON.
+/// The resource type of `DescribeConfigs`. The resource's name is a [`Section`], and each entry is
+/// one row as JSON.
 pub const ACTIVITY_RESOURCE: i8 = 112;
 
 /// What can be asked for.
@@ -72,7 +74,8 @@ pub struct LogRow {
     pub records_in: f64,
     pub bytes_in: f64,
     pub bytes_out: f64,
-    /// Partitions that have no leader, and so are missing from the numbers. Every broker reports them.
+    /// Partitions that have no leader, and so are missing from the numbers. Every broker reports
+    /// them.
     pub leaderless: usize,
     /// Partitions that are missing from the numbers because their leader cannot read their logs.
     #[serde(default)]
@@ -132,14 +135,17 @@ pub struct GroupRow {
     pub members: usize,
     /// The sum over its partitions; `None` if it has no offsets, or a leader has not answered.
     pub lag: Option<u64>,
-    /// The partitions whose lag is unknown, because they have no leader or their leader has not answered.
+    /// The partitions whose lag is unknown, because they have no leader or their leader has not
+    /// answered.
     #[serde(default)]
     pub unknown_partitions: usize,
-    /// How fast its committed offsets rose in the last 15 s; `None` until its coordinator has watched it for that long.
+    /// How fast its committed offsets rose in the last 15 s; `None` until its coordinator has
+    /// watched it for that long.
     pub records_out: Option<f64>,
     /// The partition whose first unread record is the oldest; `None` if it has read everything.
     pub worst: Option<LagRow>,
-    /// Time in milliseconds since 1970 and lag, oldest first. Only for a group that was asked for by name.
+    /// Time in milliseconds since 1970 and lag, oldest first. Only for a group that was asked for
+    /// by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<(i64, u64)>,
 }

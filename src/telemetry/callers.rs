@@ -1,4 +1,5 @@
-//! Requests and bytes by client. Connections of one principal, client id and address share their counters, which end with the last of them.
+//! Requests and bytes by client. Connections of one principal, client id and address share their
+//! counters, which end with the last of them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,4 +1,5 @@
-//! The metrics that clients have pushed (KIP-714), as a node shows them. Every text in here may be a client's own.
+//! The metrics that clients have pushed (KIP-714), as a node shows them. Every text in here may be
+//! a client's own.
 
 use std::collections::BTreeMap;
 

@@ -38,8 +38,9 @@ static CONFIRMED: AtomicI64 = AtomicI64::new(UNCHECKED);
 
 /// The calendar: milliseconds since 1970. May jump both ways.
 ///
-/// This is the system's time, unless a node has found it wrong (decision 0045). It is then the time of the other nodes. If they cannot
-/// decide, it is the later of the two candidates, because whatever is stamped too early would expire too early.
+/// This is the system's time, unless a node has found it wrong (decision 0045). It is then the time
+/// of the other nodes. If they cannot decide, it is the later of the two candidates, because
+/// whatever is stamped too early would expire too early.
 pub fn wall() -> WallMillis {
     let system = system();
     let origin = ORIGIN.load(Relaxed);
@@ -61,7 +62,8 @@ pub fn agree(one: WallMillis, other: WallMillis) -> bool {
     Duration::from_millis(one.as_millis().abs_diff(other.as_millis())) <= TOLERANCE
 }
 
-/// The time by which anything may be deleted. It stands still unless a node keeps confirming the clock.
+/// The time by which anything may be deleted. It stands still unless a node keeps confirming the
+/// clock.
 pub fn expiry() -> WallMillis {
     ottla_storage::Clock::expiry(&SystemClock)
 }
@@ -71,7 +73,8 @@ pub fn is_trusted() -> bool {
     IS_OVERRULED.load(Relaxed) || agree(expiry(), latest())
 }
 
-/// Sets the time at which [`mono`] is believed to have been zero, and whether a majority holds that against the system's clock.
+/// Sets the time at which [`mono`] is believed to have been zero, and whether a majority holds that
+/// against the system's clock.
 pub fn believe(origin: WallMillis, is_overruled: bool) {
     ORIGIN.store(origin.as_millis(), Relaxed);
     IS_OVERRULED.store(is_overruled, Relaxed);
@@ -87,7 +90,8 @@ pub fn dispute(latest: WallMillis) {
     DISPUTED.store(latest.as_millis(), Relaxed);
 }
 
-/// The latest time that may be the right one. A deadline that another node will apply is counted from it.
+/// The latest time that may be the right one. A deadline that another node will apply is counted
+/// from it.
 pub fn latest() -> WallMillis {
     wall().max(WallMillis::from_millis(DISPUTED.load(Relaxed)))
 }

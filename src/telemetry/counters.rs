@@ -1,8 +1,9 @@
-//! Counters of what replication and the logs went through since this process started. `/metrics` serves them; a node also logs them
-//! on SIGUSR1 and when it stops.
+//! Counters of what replication and the logs went through since this process started. `/metrics`
+//! serves them; a node also logs them on SIGUSR1 and when it stops.
 //!
-//! - Each event is counted by one node: leaders, in-sync sets and fences by the controller that decided them, truncations
-//!   by the node whose log was cut. A cluster's counts are the sums over its nodes.
+//! - Each event is counted by one node: leaders, in-sync sets and fences by the controller that
+//!   decided them, truncations by the node whose log was cut. A cluster's counts are the sums over
+//!   its nodes.
 //! - What a controller decided in the moment in which it lost its leadership is not counted.
 
 use std::sync::Arc;

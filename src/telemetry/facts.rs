@@ -1,7 +1,9 @@
-//! What a node reports about itself and its machine for `ottla doctor` (docs/formats/protocol-extensions.md).
+//! What a node reports about itself and its machine for `ottla doctor`
+//! (docs/formats/protocol-extensions.md).
 //!
-//! Nodes and command lines of different releases meet, so a field that is added later must be optional. A node applies the limits in
-//! this file to itself, and the command line applies them to a node that is too old to list its problems.
+//! Nodes and command lines of different releases meet, so a field that is added later must be
+//! optional. A node applies the limits in this file to itself, and the command line applies them to
+//! a node that is too old to list its problems.
 
 use std::path::Path;
 
@@ -9,9 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Code, Problem};
 
-/// The resource type of `DescribeConfigs`. The resource's name is [`IDENTITY`], [`MACHINE`] or [`RELEASE`], and its one entry is JSON.
+/// The resource type of `DescribeConfigs`. The resource's name is [`IDENTITY`], [`MACHINE`] or
+/// [`RELEASE`], and its one entry is JSON.
 pub const FACTS_RESOURCE: i8 = 115;
-/// Asks for the [`Identity`]. The node answers without waiting for anything, so that its clock can be compared.
+/// Asks for the [`Identity`]. The node answers without waiting for anything, so that its clock can
+/// be compared.
 pub const IDENTITY: &str = "identity";
 /// Asks for the [`Machine`], which may take some seconds.
 pub const MACHINE: &str = "machine";
@@ -20,7 +24,8 @@ pub const RELEASE: &str = "release";
 
 /// Each connection needs a descriptor, and segment files may take up to three quarters of them.
 const OPEN_FILES_MIN: u64 = 4096;
-/// A certificate is due in the last tenth of its life, within these limits. The lower one is that of the alert `OttlaCertificateExpiring`.
+/// A certificate is due in the last tenth of its life, within these limits. The lower one is that
+/// of the alert `OttlaCertificateExpiring`.
 const RENEW_WITHIN_MS_MIN: i64 = 14 * 86_400_000;
 const RENEW_WITHIN_MS_MAX: i64 = 60 * 86_400_000;
 /// A disk is short of space if it has less than this, and less than a tenth of its size.
@@ -45,7 +50,8 @@ pub struct Machine {
     pub certificates: Vec<Certificate>,
     pub idle_settings: Vec<IdleSetting>,
     pub exposure: Option<Exposure>,
-    /// Whether the node's settings name no other node, so that it would create a cluster if it had no data.
+    /// Whether the node's settings name no other node, so that it would create a cluster if it had
+    /// no data.
     pub is_standalone: Option<bool>,
 }
 
@@ -104,7 +110,8 @@ impl Certificate {
     }
 }
 
-/// A setting that does not do what it seems to do. Only the node knows which settings its release acts on, so it supplies the words.
+/// A setting that does not do what it seems to do. Only the node knows which settings its release
+/// acts on, so it supplies the words.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct IdleSetting {
     pub problem: String,
@@ -135,9 +142,11 @@ pub fn space_problem(path: &str, free: u64, total: u64) -> Option<Problem> {
     })
 }
 
-/// The warning, if the system may empty this data directory. It is not a [`Problem`], because such a place is right for a test cluster.
+/// The warning, if the system may empty this data directory. It is not a [`Problem`], because such
+/// a place is right for a test cluster.
 pub fn temporary_data_warning(path: &Path) -> Option<String> {
-    // On macOS, /tmp and /var are links into /private, and each user's temporary directory is below /var/folders.
+    // On macOS, /tmp and /var are links into /private, and each user's temporary directory is below
+    // /var/folders.
     let root = ["/tmp", "/var/tmp", "/var/folders", "/dev/shm"]
         .into_iter()
         .find(|it| path.starts_with(it) || path.starts_with(format!("/private{it}")))?;

@@ -1,16 +1,18 @@
 //! Reads `OTTLA_LOG`, so that a mistake in it cannot hide the log.
 //!
-//! To the filter, every word that is not a level is the name of a logger, and all other loggers are off unless a level stands alone.
+//! To the filter, every word that is not a level is the name of a logger, and all other loggers are
+//! off unless a level stands alone.
 
 use tracing_subscriber::filter::LevelFilter;
 
 use crate::{levels, targets};
 
-/// The engine of the quorum repeats for every heartbeat that a peer does not answer; `quorum` says so once.
+/// The engine of the quorum repeats for every heartbeat that a peer does not answer; `quorum` says
+/// so once.
 const DEFAULT: &str = "info,openraft=off";
 
-/// The directives to apply, and the names in them that are neither a level nor a logger. If there is such a name and no level for
-/// all loggers, the default comes first.
+/// The directives to apply, and the names in them that are neither a level nor a logger. If there
+/// is such a name and no level for all loggers, the default comes first.
 pub(super) fn read(given: &str) -> (String, Vec<String>) {
     let filter = levels::with_module_paths(given);
     let directives = filter.split(',').map(str::trim);

@@ -55,7 +55,8 @@ impl Histogram {
             })
     }
 
-    /// An estimate that takes durations to be spread evenly within their bucket; zero if there are none.
+    /// An estimate that takes durations to be spread evenly within their bucket; zero if there are
+    /// none.
     #[expect(clippy::cast_precision_loss, reason = "it is an estimate")]
     pub fn quantile(&self, share: f64) -> Duration {
         let rank = share * self.count() as f64;

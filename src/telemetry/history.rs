@@ -1,7 +1,9 @@
-//! The messages in which `ottla cluster history` reads the brokers' recent history (decision 0056). Pure.
+//! The messages in which `ottla cluster history` reads the brokers' recent history (decision 0056).
+//! Pure.
 //!
-//! Each broker records the partitions that it leads and the groups that it coordinates. All brokers sample at the same multiples of
-//! [`STEP_MS`] since 1970, so the reader can combine their series point by point.
+//! Each broker records the partitions that it leads and the groups that it coordinates. All brokers
+//! sample at the same multiples of [`STEP_MS`] since 1970, so the reader can combine their series
+//! point by point.
 
 use std::ops::Range;
 
@@ -9,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::Problem;
 
-/// This prefix and a [`Query`] as JSON name a [facts resource](crate::facts::FACTS_RESOURCE). Each of its values is an [`Entry`].
+/// This prefix and a [`Query`] as JSON name a [facts resource](crate::facts::FACTS_RESOURCE). Each
+/// of its values is an [`Entry`].
 pub const RESOURCE_PREFIX: &str = "history:";
 /// The time between two samples.
 pub const STEP_MS: i64 = 15_000;
@@ -182,7 +185,8 @@ pub enum EventKind {
 pub enum Entry {
     /// All registered brokers, including those that are down.
     Brokers(Vec<i32>),
-    /// The time up to which the broker has sampled. A broker that records no history omits this entry.
+    /// The time up to which the broker has sampled. A broker that records no history omits this
+    /// entry.
     SampledMs(i64),
     /// The broker had no room for some of the topics or groups that the query may cover.
     Crowded,

@@ -1,9 +1,11 @@
 //! The ledger of the state that clients make a node keep (decision 0053).
 //!
-//! Whoever keeps such state owns a [`Hold`] for it, and asks [`Holder::admit`] before it creates more for a client. The ledger only
-//! counts and refuses. It never removes anything, and state that is loaded or replicated is counted without asking.
+//! Whoever keeps such state owns a [`Hold`] for it, and asks [`Holder::admit`] before it creates
+//! more for a client. The ledger only counts and refuses. It never removes anything, and state that
+//! is loaded or replicated is counted without asking.
 //!
-//! Asking and holding are two steps, so threads that ask at the same moment can pass a limit by one request each.
+//! Asking and holding are two steps, so threads that ask at the same moment can pass a limit by one
+//! request each.
 
 mod caches;
 mod client;
@@ -101,7 +103,8 @@ impl Default for Holdings {
 }
 
 impl Holdings {
-    /// The account of a client. This takes a lock, so keep the result if you need it for every request.
+    /// The account of a client. This takes a lock, so keep the result if you need it for every
+    /// request.
     pub fn holder(self: &Arc<Self>, principal: &str, client_id: &str, address: IpAddr) -> Holder {
         self.account(Client::new(principal, client_id, address))
     }
@@ -133,8 +136,8 @@ impl Holdings {
         self.limits[pool as usize].store(limit, Relaxed);
     }
 
-    /// Lets clients exceed the memory pool's limit while the node has memory to spare. `needed` is what the whole node needs now, of the
-    /// `usable` bytes. With `None`, the limit holds as it is.
+    /// Lets clients exceed the memory pool's limit while the node has memory to spare. `needed` is
+    /// what the whole node needs now, of the `usable` bytes. With `None`, the limit holds as it is.
     pub fn set_node_memory(&self, usable: u64, needed: Option<u64>) {
         let used = self.used(Pool::Memory);
         *self.headroom.lock() = needed.map(|needed| rule::Headroom::new(usable, needed, used));
@@ -178,7 +181,8 @@ impl Holder {
     /// Asks whether this client may create more state. Only [`Holder::hold`] counts it.
     ///
     /// # Errors
-    /// The client holds too much of a pool that is nearly full. The refusal is already counted and logged.
+    /// The client holds too much of a pool that is nearly full. The refusal is already counted and
+    /// logged.
     pub fn admit(&self, kind: Kind, size: Size) -> Result<(), Refusal> {
         let pool = kind.pool();
         let facts = self.facts(pool);

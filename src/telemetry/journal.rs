@@ -1,4 +1,5 @@
-//! Gives each line its priority if standard error leads to systemd's journal, so that `journalctl -p warning` finds warnings.
+//! Gives each line its priority if standard error leads to systemd's journal, so that
+//! `journalctl -p warning` finds warnings.
 //!
 //! The journal removes the prefix that states the priority (`sd-daemon(3)`).
 
@@ -11,7 +12,8 @@ use std::sync::LazyLock;
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 
-/// The variable alone proves nothing, because a process inherits it even if its output is redirected.
+/// The variable alone proves nothing, because a process inherits it even if its output is
+/// redirected.
 static IS_JOURNAL: LazyLock<bool> = LazyLock::new(|| {
     std::env::var("JOURNAL_STREAM")
         .is_ok_and(|journal| stderr_identity().is_ok_and(|own| own == journal))
@@ -22,7 +24,8 @@ fn stderr_identity() -> io::Result<String> {
     Ok(format!("{}:{}", file.dev(), file.ino()))
 }
 
-/// What a line of this level on standard error must begin with. It is empty unless the line goes to the journal.
+/// What a line of this level on standard error must begin with. It is empty unless the line goes to
+/// the journal.
 pub fn prefix(level: Level) -> &'static str {
     if !*IS_JOURNAL {
         return "";

@@ -1,7 +1,7 @@
 //! The levels of the loggers, which change while the process runs.
 //!
-//! A logger is a module of the program. What `OTTLA_LOG` says of it holds until somebody sets a level, which `kafka-configs.sh
-//! --entity-type broker-loggers` does; a restart forgets that.
+//! A logger is a module of the program. What `OTTLA_LOG` says of it holds until somebody sets a
+//! level, which `kafka-configs.sh --entity-type broker-loggers` does; a restart forgets that.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -120,7 +120,8 @@ pub(super) fn begin(given: &str, reload: Reload) {
     });
 }
 
-/// The logger of a name, with dots or as `OTTLA_LOG` has it. Kafka calls the one above all others `root`, too.
+/// The logger of a name, with dots or as `OTTLA_LOG` has it. Kafka calls the one above all others
+/// `root`, too.
 pub fn find(name: &str) -> Option<&'static str> {
     let is_called = |logger: &&&str| **logger == name || dotted(logger) == name;
     LOGGERS.iter().find(is_called).copied()
@@ -165,8 +166,9 @@ pub fn set(changes: &[(&'static str, Option<Level>)]) {
 }
 
 impl Levels {
-    /// A directive for each logger behind what was given: of two for one target the last one counts. Without them a level of `ottla`
-    /// would also be that of `ottla_storage`, because the filter looks at how names begin.
+    /// A directive for each logger behind what was given: of two for one target the last one
+    /// counts. Without them a level of `ottla` would also be that of `ottla_storage`, because the
+    /// filter looks at how names begin.
     fn filter(&self) -> String {
         let given = Some(self.given.clone()).filter(|given| !given.is_empty());
         let loggers = LOGGERS.iter().map(|logger| {

@@ -1,7 +1,8 @@
-//! Logs: one line an event, text for people or JSON for machines, on standard error. Counters that people ask for.
+//! Logs: one line an event, text for people or JSON for machines, on standard error. Counters that
+//! people ask for.
 //!
-//! `OTTLA_LOG` sets levels per module (`info,ottla::net=debug`), `OTTLA_LOG_FORMAT=json` the form. Levels can be changed later,
-//! see [`levels`].
+//! `OTTLA_LOG` sets levels per module (`info,ottla::net=debug`), `OTTLA_LOG_FORMAT=json` the form.
+//! Levels can be changed later, see [`levels`].
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 

@@ -1,4 +1,5 @@
-//! Lists for messages, which name the first few items and count the rest: `a, b, c, d, e and 7 more`.
+//! Lists for messages, which name the first few items and count the rest:
+//! `a, b, c, d, e and 7 more`.
 
 use std::fmt::{self, Display, Write as _};
 

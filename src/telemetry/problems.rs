@@ -1,7 +1,8 @@
-//! The list of problems (decision 0043). Every component of a node reports into it, and health, `doctor`, the console, the debug
-//! bundle and the metrics read it.
+//! The list of problems (decision 0043). Every component of a node reports into it, and health,
+//! `doctor`, the console, the debug bundle and the metrics read it.
 //!
-//! Nodes and command lines of different releases exchange these types as JSON, so a field that is added later must be optional.
+//! Nodes and command lines of different releases exchange these types as JSON, so a field that is
+//! added later must be optional.
 
 mod changes;
 mod code;
@@ -15,9 +16,11 @@ pub use self::code::Code;
 pub use self::list::{Problems, Reporter};
 use crate::clock;
 
-/// This prefix and a node's id name the [facts resource](crate::facts::FACTS_RESOURCE) whose entries are that node's problems.
+/// This prefix and a node's id name the [facts resource](crate::facts::FACTS_RESOURCE) whose
+/// entries are that node's problems.
 pub const OF_NODE: &str = "problems:";
-/// The resource with the problems of all nodes that are only controllers. Clients cannot reach those, so the broker asks them.
+/// The resource with the problems of all nodes that are only controllers. Clients cannot reach
+/// those, so the broker asks them.
 pub const OF_CONTROLLERS: &str = "controller-problems";
 /// The name of an entry that holds a [`Problem`].
 pub const PROBLEM_ENTRY: &str = "problem";
@@ -84,7 +87,8 @@ impl Problem {
         }
     }
 
-    /// Adds affected resources of one kind. Only users who may describe a `topic`, `partition` or `group` see its problems.
+    /// Adds affected resources of one kind. Only users who may describe a `topic`, `partition` or
+    /// `group` see its problems.
     #[must_use]
     pub fn affecting(mut self, kind: &str, names: impl IntoIterator<Item = impl Display>) -> Self {
         for name in names.into_iter().take(AFFECTED_MAX) {
@@ -105,7 +109,8 @@ impl Problem {
         Code::ALL.iter().copied().find(|it| it.name() == self.code)
     }
 
-    /// Takes over the age and the resources of `other` if that is another report of this problem, and returns whether it is.
+    /// Takes over the age and the resources of `other` if that is another report of this problem,
+    /// and returns whether it is.
     pub fn absorb(&mut self, other: &Self) -> bool {
         let is_same = self.code == other.code
             && (self.node.is_none() || (self.node == other.node && self.continues(other)));
@@ -118,7 +123,8 @@ impl Problem {
         is_same
     }
 
-    /// A problem stays the same while its wording changes, and while some of the affected resources come and go.
+    /// A problem stays the same while its wording changes, and while some of the affected resources
+    /// come and go.
     fn continues(&self, earlier: &Self) -> bool {
         self.code == earlier.code
             && (self.affects == earlier.affects
@@ -156,7 +162,8 @@ impl Listing {
         self.not_checked.push(NotChecked { node, reason });
     }
 
-    /// Adds one entry of a node's response. An entry that this release cannot read counts as not checked.
+    /// Adds one entry of a node's response. An entry that this release cannot read counts as not
+    /// checked.
     pub fn read_entry(&mut self, name: &str, json: &str) {
         let read = match name {
             PROBLEM_ENTRY => serde_json::from_str(json).map(|it| self.problems.push(it)),

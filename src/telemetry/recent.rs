@@ -1,4 +1,5 @@
-//! The end of this process's log, kept in memory for `ottla debug bundle`: a node does not know where its standard error goes.
+//! The end of this process's log, kept in memory for `ottla debug bundle`: a node does not know
+//! where its standard error goes.
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead as _};

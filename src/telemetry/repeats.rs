@@ -1,7 +1,9 @@
-//! Limits the rate of every warning and error that repeats, so that no client and no retry loop can flood the log.
+//! Limits the rate of every warning and error that repeats, so that no client and no retry loop can
+//! flood the log.
 //!
-//! Two lines are the same if they come from one place and have the same fields. A line with the field `peer` is about a client, which
-//! varies its port and the numbers in its requests, so only its host, its client id and the text without digits count.
+//! Two lines are the same if they come from one place and have the same fields. A line with the
+//! field `peer` is about a client, which varies its port and the numbers in its requests, so only
+//! its host, its client id and the text without digits count.
 
 use std::collections::HashMap;
 use std::fmt::{Debug, Write as _};
@@ -19,7 +21,8 @@ use tracing_subscriber::layer::{Context, Layer};
 const UNLIMITED_COUNT: u64 = 10;
 /// A limited line is logged once in this time, and is forgotten if it does not occur for as long.
 const PERIOD: Duration = Duration::from_mins(1);
-/// The different lines that are remembered for one place. Further clients share one limit, and other lines are not limited.
+/// The different lines that are remembered for one place. Further clients share one limit, and
+/// other lines are not limited.
 const LINES_MAX: usize = 256;
 const PEER: &str = "peer";
 

@@ -1,7 +1,9 @@
-//! Measures the steps of the threads that all clients share. A step is work during which the thread serves nobody else.
+//! Measures the steps of the threads that all clients share. A step is work during which the thread
+//! serves nobody else.
 //!
-//! A thread calls [`Steps::attach`] once. After that, any code on it can record a step without a reference to the node. The durations
-//! are elapsed time, so they include waiting for a disk or a processor.
+//! A thread calls [`Steps::attach`] once. After that, any code on it can record a step without a
+//! reference to the node. The durations are elapsed time, so they include waiting for a disk or a
+//! processor.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -53,7 +55,8 @@ impl Steps {
         }));
     }
 
-    /// The steps of each thread since it started. Threads with the same name, such as the cores of two listeners, are added up.
+    /// The steps of each thread since it started. Threads with the same name, such as the cores of
+    /// two listeners, are added up.
     pub fn by_thread(&self) -> Vec<(String, Histogram)> {
         let threads = self.0.lock();
         let sums = threads.iter().map(|(name, namesakes)| {
@@ -72,7 +75,8 @@ fn thread_name() -> String {
     thread.name().unwrap_or("unnamed").to_owned()
 }
 
-/// Records a step of the calling thread, if that is attached. `cause` is formatted only for a long step.
+/// Records a step of the calling thread, if that is attached. `cause` is formatted only for a long
+/// step.
 pub fn record(step: Duration, cause: &dyn Display) {
     let is_to_log = THREAD_STEPS
         .with_borrow_mut(|steps| steps.as_mut().is_some_and(|steps| steps.record(step)));

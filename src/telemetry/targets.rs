@@ -1,7 +1,8 @@
 //! Translates between the names of loggers and the targets that `tracing` gives to events.
 //!
-//! An event's target is its module path, which begins with the name of its crate: `ottla_net::connection`. Operators know that
-//! logger as `ottla::net::connection`, both in filters and in log lines, so the division into crates must not show in either.
+//! An event's target is its module path, which begins with the name of its crate:
+//! `ottla_net::connection`. Operators know that logger as `ottla::net::connection`, both in filters
+//! and in log lines, so the division into crates must not show in either.
 
 use std::io;
 
@@ -49,7 +50,8 @@ fn is_in_crate(path: &str) -> bool {
 
 /// Parses directives that name loggers.
 pub(super) fn filter(directives: &str) -> Result<EnvFilter, ParseError> {
-    // The original directives stay, because the modules of the top crate have their loggers' names as targets.
+    // The original directives stay, because the modules of the top crate have their loggers' names
+    // as targets.
     let mut all: Vec<_> = directives.split(',').map(str::to_owned).collect();
     let mut paths: Vec<_> = directives
         .split(',')
@@ -58,13 +60,15 @@ pub(super) fn filter(directives: &str) -> Result<EnvFilter, ParseError> {
             Some(directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len())))
         })
         .collect();
-    // Of two directives for one crate the later one counts, and that must be the one that was more specific.
+    // Of two directives for one crate the later one counts, and that must be the one that was more
+    // specific.
     paths.sort_by_key(|(path, _)| path.len());
     for (path, rest) in paths {
         if path.contains("::") && is_in_crate(path) {
             all.push(format!("{CRATE_PREFIX}{path}{rest}"));
         }
-        // A directive applies to every target that begins with its name, so `ottla::co` covers three crates.
+        // A directive applies to every target that begins with its name, so `ottla::co` covers
+        // three crates.
         let covered = CRATES.iter().filter(|name| name.starts_with(path));
         all.extend(covered.map(|name| format!("{CRATE_PREFIX}{name}{rest}")));
     }
@@ -108,7 +112,8 @@ impl<W: io::Write> io::Write for Renaming<W> {
         let (Some(path), Ok(text)) = (self.path.take(), str::from_utf8(line)) else {
             return self.inner.write(line);
         };
-        // JSON has the target behind the message, which may quote a client. Quotes in a message are escaped, so it cannot hold the key.
+        // JSON has the target behind the message, which may quote a client. Quotes in a message are
+        // escaped, so it cannot hold the key.
         let key = if text.starts_with('{') {
             r#""target":""#
         } else {

@@ -1,6 +1,7 @@
 //! Records and bytes that go into and out of this node's logs, by partition, by topic and in total.
 //!
-//! The replicas of a topic share its counters, so none goes back when one partition moves away. They end with the last replica.
+//! The replicas of a topic share its counters, so none goes back when one partition moves away.
+//! They end with the last replica.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, Weak};

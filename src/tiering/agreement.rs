@@ -1,5 +1,5 @@
-//! Compares this broker's backup settings with those of the broker in charge. A difference would otherwise show only after a
-//! failover, or when a backup cannot be decrypted.
+//! Compares this broker's backup settings with those of the broker in charge. A difference would
+//! otherwise show only after a failover, or when a backup cannot be decrypted.
 
 use ottla_broker::duty::broker_in_charge;
 use ottla_remote::{Error, Result};

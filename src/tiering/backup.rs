@@ -40,13 +40,15 @@ use super::partition::offset;
 use super::steps::{self, parsed};
 use super::{Agent, local_error, run_blocking, status};
 
-/// The pauses between attempts, in milliseconds. A failover or a new topic spoils an attempt, and the next one reuses its uploads.
+/// The pauses between attempts, in milliseconds. A failover or a new topic spoils an attempt, and
+/// the next one reuses its uploads.
 const PAUSES: [u64; 3] = [200, 1000, 3000];
 
 const POLL_MIN: Duration = Duration::from_millis(10);
 const POLL_MAX: Duration = Duration::from_secs(1);
 
-/// Whether a topic still has records under the prefix from which the cluster was restored. A backup must not depend on that prefix.
+/// Whether a topic still has records under the prefix from which the cluster was restored. A backup
+/// must not depend on that prefix.
 pub(super) fn awaits_copies(image: &MetadataImage) -> bool {
     image.remote().inherited_bytes() > 0
         && image.remote().logs().any(|((topic, _), log)| {

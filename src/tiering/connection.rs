@@ -1,6 +1,8 @@
-//! Opens the store, gives the cluster a directory in it, and keeps checking that this broker sees that directory.
+//! Opens the store, gives the cluster a directory in it, and keeps checking that this broker sees
+//! that directory.
 //!
-//! B2: the directory's name is random, so two clusters never write to the same one, whatever their settings and ids are.
+//! B2: the directory's name is random, so two clusters never write to the same one, whatever their
+//! settings and ids are.
 
 use std::cell::Cell;
 use std::rc::Rc;

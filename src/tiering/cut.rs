@@ -1,4 +1,5 @@
-//! One broker's part in a backup: it cuts and copies the partitions that it leads. `backup` explains the order of the steps.
+//! One broker's part in a backup: it cuts and copies the partitions that it leads. `backup`
+//! explains the order of the steps.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -402,7 +403,8 @@ async fn prepare(
     if *agent.cuts.basis.borrow() != basis {
         let mut copies = BTreeMap::new();
         let mut earlier = Vec::new();
-        // A history that was lost with the quorum may have swept the objects of the backups before it.
+        // A history that was lost with the quorum may have swept the objects of the backups before
+        // it.
         if let Some(newest) = newest.filter(|it| is_same_history(it.object.generation, generation))
         {
             earlier.push(connection.bucket.backup(&newest).await);
@@ -465,7 +467,8 @@ async fn upload_bulk(agent: &Agent, generation: u64, partition: &Partition) -> R
             .max(1);
     drop(led);
     while size > CHUNK_BYTES && reached < goal {
-        // Each step takes a new view, so that a long upload does not keep deleted segments on the disk.
+        // Each step takes a new view, so that a long upload does not keep deleted segments on the
+        // disk.
         let mut cut = Cut::of(agent, partition)?;
         let mut progress = cut.begin(agent, generation).await?;
         let is_little = u64::try_from(goal - progress.log.end)

@@ -1,6 +1,7 @@
 //! Looks in the backups for records that no replica has any more.
 //!
-//! A backup supplies a batch only if it is from the same topic id, and the local log has the batch's leader epoch at its offset.
+//! A backup supplies a batch only if it is from the same topic id, and the local log has the
+//! batch's leader epoch at its offset.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

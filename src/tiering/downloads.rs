@@ -261,7 +261,8 @@ fn create(broker: &Broker, bytes: u64) -> io::Result<Arc<dyn File>> {
     Ok(file)
 }
 
-/// Checks a cached chunk again (S9). This also brings it back into the page cache, so that no data core waits for the disk.
+/// Checks a cached chunk again (S9). This also brings it back into the page cache, so that no data
+/// core waits for the disk.
 fn verify(file: &dyn File, chunk: &Span) -> Result<()> {
     let mut buffer = vec![0; 256 << 10];
     let mut hasher = crc32fast::Hasher::new();

@@ -1,4 +1,5 @@
-//! Decides when backups and sweeps run, what a backup holds, and which store and which objects the cluster trusts. Pure.
+//! Decides when backups and sweeps run, what a backup holds, and which store and which objects the
+//! cluster trusts. Pure.
 //!
 //! The other modules gather the facts and carry out the verdicts. `ottla_remote` decides which
 //! records are uploaded, which expire and which objects are deleted.

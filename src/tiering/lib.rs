@@ -95,7 +95,8 @@ struct Agent {
 }
 
 impl Service {
-    /// The service publishes this broker's state in `status`, from which the monitor takes its metrics.
+    /// The service publishes this broker's state in `status`, from which the monitor takes its
+    /// metrics.
     pub fn new(
         broker: &Arc<Broker>,
         roster: AddressRoster,

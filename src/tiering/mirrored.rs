@@ -24,7 +24,8 @@ pub(super) fn is_reversed(
     epoch.get() < reversal.first_epoch && end > *shared_end
 }
 
-/// The settings that apply to a partition of the topic, or `None` while nothing may change in either tier.
+/// The settings that apply to a partition of the topic, or `None` while nothing may change in
+/// either tier.
 pub(super) fn restricted(
     tiering: Tiering,
     state: &MirroredTopic,

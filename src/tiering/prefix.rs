@@ -81,7 +81,8 @@ async fn resemblance(agent: &Agent, cloud: &Cloud) -> Result<Resemblance> {
     Ok(Resemblance::Nothing)
 }
 
-/// Attaches the prefix that the recovered metadata have forgotten, or asks the operator to choose it.
+/// Attaches the prefix that the recovered metadata have forgotten, or asks the operator to choose
+/// it.
 pub(super) async fn find(agent: &Agent) -> Result<()> {
     let top = agent.open_root()?;
     let mut all = Vec::new();

@@ -5,8 +5,8 @@
 //! 3. Each leader copies its partitions (`partition`).
 //! 4. The broker in charge makes the topic writable (`promotion`).
 //!
-//! The metadata hold the whole state of a restore, and each leader continues at the end of its log. A restart or a failover therefore
-//! needs no step of its own.
+//! The metadata hold the whole state of a restore, and each leader continues at the end of its log.
+//! A restart or a failover therefore needs no step of its own.
 
 mod begin;
 mod bring;

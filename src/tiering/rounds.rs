@@ -185,12 +185,14 @@ async fn step(agent: &Agent, partition: &Partition, forced_end: i64) -> Result<b
     let has_stepped = Box::pin(tier::advance(&connection.bucket, &partition, forced_end)).await?;
     let mut survey = tier::trim(&partition).await?;
     lane.note(&survey);
-    // With no local retention at all, the active segment is always due. It waits for the next round, or its objects would be tiny.
+    // With no local retention at all, the active segment is always due. It waits for the next
+    // round, or its objects would be tiny.
     survey.pending.retain(|it| it.is_sealed);
     Ok(has_stepped && (survey.needs_store() || survey.log.end < forced_end))
 }
 
-/// Uploads the segments that are due and applies local retention, without waiting for the next round.
+/// Uploads the segments that are due and applies local retention, without waiting for the next
+/// round.
 pub(super) async fn catch_up(agent: &Rc<Agent>, key: ReplicaKey) -> Result<()> {
     if let Some(problem) = agent.problems.of(Subject::Store) {
         return Err(local_error(problem));
@@ -204,7 +206,8 @@ pub(super) async fn catch_up(agent: &Rc<Agent>, key: ReplicaKey) -> Result<()> {
     Ok(())
 }
 
-/// Replaces lost objects, and moves the stable records of a partition into its remote log, so that a backup does not need a second copy of them.
+/// Replaces lost objects, and moves the stable records of a partition into its remote log, so that
+/// a backup does not need a second copy of them.
 pub(super) async fn flush(agent: &Agent, partition: &Partition) -> Result<()> {
     let survey = partition.survey().await?;
     let is_left = || {

@@ -1,8 +1,9 @@
 //! Runs backups and sweeps, when they are due or an operator asks. The active broker with the
 //! lowest id is in charge.
 //!
-//! They run one at a time, because a sweep would invalidate a backup that is under way. It is safe if two brokers both believe
-//! that they are in charge: the controller then refuses the backup (T3).
+//! They run one at a time, because a sweep would invalidate a backup that is under way. It is safe
+//! if two brokers both believe that they are in charge: the controller then refuses the backup
+//! (T3).
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

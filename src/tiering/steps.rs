@@ -21,7 +21,8 @@ pub(super) enum Step {
     Order(String),
     /// A step of the backup attempt with this id.
     Backup(u64, cut::Step),
-    /// Returns whether the broker's store has the object with this nonce. Older releases refuse this step and the following ones.
+    /// Returns whether the broker's store has the object with this nonce. Older releases refuse
+    /// this step and the following ones.
     Find(u64),
     /// Returns the broker's view of the expiry of backups, based on its clock and its settings.
     Retention,

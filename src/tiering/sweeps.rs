@@ -202,7 +202,8 @@ async fn pass(
         }
     };
     if order.is_dry_run {
-        // After a recovery, a partition's record may name a manifest that was replaced, until its leader has searched the store.
+        // After a recovery, a partition's record may name a manifest that was replaced, until its
+        // leader has searched the store.
         let is_current = |it: &Directory| !matches!(*it, Directory::Tier(topic, index) if image.may_have_forgotten_uploads(topic, index));
         swept.missing.retain(|it, _| is_current(it));
         swept.skipped.retain(|it, _| is_current(it));

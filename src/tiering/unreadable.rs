@@ -1,5 +1,6 @@
-//! Remembers the objects of tiered partitions that a reader, a sweep or a verification has found damaged or missing. The leader
-//! keeps their local records and uploads them again. A finding ends when its object can be read, or is no longer needed.
+//! Remembers the objects of tiered partitions that a reader, a sweep or a verification has found
+//! damaged or missing. The leader keeps their local records and uploads them again. A finding ends
+//! when its object can be read, or is no longer needed.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

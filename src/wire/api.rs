@@ -1,5 +1,5 @@
-//! The APIs and versions of the client listener: the one table for advertising and dispatch; and those
-//! that a broker asks the controller.
+//! The APIs and versions of the client listener: the one table for advertising and dispatch; and
+//! those that a broker asks the controller.
 //!
 //! W3: what is advertised works in full. The only exception is Produce 0-2: librdkafka before 2.11
 //! switches compression off unless they are advertised (KAFKA-18659), so they are advertised,

@@ -1,4 +1,5 @@
-//! The call with which a node asks a partition's leader what a consumer group has not read yet (docs/formats/backlog.md).
+//! The call with which a node asks a partition's leader what a consumer group has not read yet
+//! (docs/formats/backlog.md).
 
 use super::Uuid;
 use super::reader::Reader;

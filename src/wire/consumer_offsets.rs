@@ -1,9 +1,9 @@
-//! The records of `__consumer_offsets` (docs/formats/consumer-offsets.md): keys behind their type, and
-//! which version of its value goes with each.
+//! The records of `__consumer_offsets` (docs/formats/consumer-offsets.md): keys behind their type,
+//! and which version of its value goes with each.
 //!
 //! - A type that is not in this table is no error: a newer node may have written it.
-//! - Values are written in the versions that Kafka 4.4 writes, so its tools and its coordinators read
-//!   them; they are read in every version by `versioned::decode`.
+//! - Values are written in the versions that Kafka 4.4 writes, so its tools and its coordinators
+//!   read them; they are read in every version by `versioned::decode`.
 
 use bytes::Bytes;
 
@@ -155,8 +155,8 @@ records! {
         ConsumerGroupRegularExpressionKey ConsumerGroupRegularExpressionValue<'a>, |_| 0;
 }
 
-/// Version 1 is the only one with an expiry of its own (`retention_time_ms` of `OffsetCommit` 2-4), at the cost of the
-/// leader epoch and the topic id.
+/// Version 1 is the only one with an expiry of its own (`retention_time_ms` of `OffsetCommit` 2-4),
+/// at the cost of the leader epoch and the topic id.
 fn offset_commit_version(value: &OffsetCommitValue<'_>) -> i16 {
     if value.expire_timestamp == -1 { 4 } else { 1 }
 }

@@ -1,8 +1,12 @@
-//! What a broker sends to the controller, and what comes back: who speaks to whom, around one of Kafka's messages.
+//! What a broker sends to the controller, and what comes back: who speaks to whom, around one of
+//! Kafka's messages.
 //!
-//! - docs/formats/envelope.md draws it; integers are big endian, strings have a length of two bytes.
-//! - Nothing here is believed: whoever serves a call compares its cluster and its addressee with its own.
-//! - A reader refuses a version that it doesn't know: what stands behind it may mean something else.
+//! - docs/formats/envelope.md draws it; integers are big endian, strings have a length of two
+//!   bytes.
+//! - Nothing here is believed: whoever serves a call compares its cluster and its addressee with
+//!   its own.
+//! - A reader refuses a version that it doesn't know: what stands behind it may mean something
+//!   else.
 
 use std::borrow::Cow;
 
@@ -78,9 +82,11 @@ pub enum Answer<'a> {
     },
     /// The addressee belongs to another cluster, or is another node.
     Stranger,
-    /// The image's digest is not the controller's of the same version: the sender's metadata is another history.
+    /// The image's digest is not the controller's of the same version: the sender's metadata is
+    /// another history.
     Diverged,
-    /// The call, or what should be said to it, is outside of the protocol: another try ends the same way.
+    /// The call, or what should be said to it, is outside of the protocol: another try ends the
+    /// same way.
     Unanswerable,
 }
 

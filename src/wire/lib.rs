@@ -1,8 +1,9 @@
 //! Kafka's protocol as bytes and typed messages.
 //!
 //! Pure: no I/O, no clock, no threads. W1: no bytes from the network panic or allocate beyond a
-//! small multiple of their frame. A request's journey: `frame::cut`, `header::RequestHeader::decode`,
-//! the `decode` of a message, its answer through `frame::encode_response`.
+//! small multiple of their frame. A request's journey: `frame::cut`,
+//! `header::RequestHeader::decode`, the `decode` of a message, its answer through
+//! `frame::encode_response`.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 #![warn(clippy::indexing_slicing)]

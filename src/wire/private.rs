@@ -1,7 +1,9 @@
 //! The APIs that nodes use among themselves: Kafka's framing around bytes that only ottla reads.
 //!
-//! - Their keys are far from Kafka's, and `ApiVersions` does not name them: they are served on the quorum listener only.
-//! - What stands behind the header has a version and a checksum of its own, so the header's version stays 0.
+//! - Their keys are far from Kafka's, and `ApiVersions` does not name them: they are served on the
+//!   quorum listener only.
+//! - What stands behind the header has a version and a checksum of its own, so the header's version
+//!   stays 0.
 
 use crate::header::HeaderError;
 use crate::reader::Reader;

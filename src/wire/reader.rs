@@ -1,8 +1,8 @@
 //! Reads protocol types out of bytes that nobody vouches for.
 //!
 //! W1: nothing here panics or recurses; every length is compared with the bytes that remain before
-//! anything is taken or reserved; what is reserved is paid out of a budget of about
-//! eight times the input. Strings and bytes are borrowed from the input, but for strings that are not UTF-8.
+//! anything is taken or reserved; what is reserved is paid out of a budget of about eight times the
+//! input. Strings and bytes are borrowed from the input, but for strings that are not UTF-8.
 #![allow(
     clippy::missing_errors_doc,
     reason = "each call can only say that the bytes are not what it reads, as `DecodeError`"
@@ -169,7 +169,8 @@ impl<'a> Reader<'a> {
         self.str(false, true)
     }
 
-    /// What is not UTF-8 is read as Java reads it, with a replacement character: it is a name that nothing has.
+    /// What is not UTF-8 is read as Java reads it, with a replacement character: it is a name that
+    /// nothing has.
     fn str(&mut self, is_compact: bool, null: bool) -> Result<Option<Cow<'a, str>>> {
         let at = self.position;
         let length = if is_compact {
@@ -188,13 +189,15 @@ impl<'a> Reader<'a> {
         if let Ok(text) = str::from_utf8(bytes) {
             return Ok(Some(text.into()));
         }
-        // Not `String::from_utf8_lossy`: it grows its copy by doubling, and the size must be known to be paid for.
+        // Not `String::from_utf8_lossy`: it grows its copy by doubling, and the size must be known
+        // to be paid for.
         let parts = bytes.utf8_chunks().flat_map(|chunk| {
             let is_whole = chunk.invalid().is_empty();
             [chunk.valid(), if is_whole { "" } else { "\u{fffd}" }]
         });
         let size = parts.clone().map(str::len).sum();
-        // Each bad byte becomes three. A name that no longer fits a string could not be written to a record or to another client.
+        // Each bad byte becomes three. A name that no longer fits a string could not be written to
+        // a record or to another client.
         if size > STRING_BYTES_MAX {
             return Err(DecodeError::StringTooLong { at, length: size });
         }

@@ -1,4 +1,5 @@
-//! The call with which a node has another one answer a Kafka request of a user of its console (docs/formats/relay.md).
+//! The call with which a node has another one answer a Kafka request of a user of its console
+//! (docs/formats/relay.md).
 
 use core::net::SocketAddr;
 use std::borrow::Cow;

@@ -1,5 +1,5 @@
-//! Messages whose version is an `int16` in front of them: the values of `__consumer_offsets` and what
-//! the consumers of a group tell each other through its coordinator.
+//! Messages whose version is an `int16` in front of them: the values of `__consumer_offsets` and
+//! what the consumers of a group tell each other through its coordinator.
 
 use bytes::Bytes;
 
@@ -51,8 +51,9 @@ pub fn decode<'a, M: Versioned<'a>>(bytes: &'a [u8]) -> Result<M, VersionedError
     whole.map_err(malformed::<M>)
 }
 
-/// Reads a message that may have been written by a newer program, which only ever appends: a higher version is read as
-/// the newest known, and what it has behind that is left out, as Kafka's consumers do among themselves.
+/// Reads a message that may have been written by a newer program, which only ever appends: a higher
+/// version is read as the newest known, and what it has behind that is left out, as Kafka's
+/// consumers do among themselves.
 ///
 /// # Errors
 /// A version below the message's, or a body that is not its.

@@ -79,7 +79,8 @@ pub struct Writer {
     error: Option<EncodeError>,
 }
 
-/// The initial capacity of a frame. Most frames fit, and glibc serves this size from its fastest cache.
+/// The initial capacity of a frame. Most frames fit, and glibc serves this size from its fastest
+/// cache.
 const FRAME_CAPACITY: usize = 1024;
 
 /// Records at least this long are sent from their shared buffer; shorter ones are copied, as a
@@ -192,7 +193,8 @@ impl Writer {
         self.i16(value.code());
     }
 
-    /// Has the response tell its client to wait at least this long, if its version has a field for that.
+    /// Has the response tell its client to wait at least this long, if its version has a field for
+    /// that.
     pub fn set_throttle(&mut self, throttle_ms: i32) {
         self.throttle_ms = Some(throttle_ms);
     }
@@ -228,7 +230,8 @@ impl Writer {
         self.str(self.is_flexible, null, value);
     }
 
-    /// An error message. It may quote a long name, so it is cut to fit: the request may have changed something by now.
+    /// An error message. It may quote a long name, so it is cut to fit: the request may have
+    /// changed something by now.
     pub(crate) fn error_message(&mut self, null: bool, value: Option<&str>) {
         let cut = value.map(|text| {
             text.split_at(text.floor_char_boundary(crate::reader::STRING_BYTES_MAX))
@@ -360,7 +363,8 @@ impl Writer {
     /// One tagged field; fields are written by ascending tag.
     pub fn tag(&mut self, tag: u32, write: impl FnOnce(&mut Self)) {
         self.varint(tag);
-        // The size is known only after the value, so it is written last and then moved to the front. Tagged values hold no records.
+        // The size is known only after the value, so it is written last and then moved to the
+        // front. Tagged values hold no records.
         let start = self.buffer.len();
         write(self);
         let size = self.buffer.len() - start;

@@ -1,11 +1,12 @@
 //! Reads, checks and builds record batches (magic 2). Pure: it uses no I/O and no clock.
 //!
-//! The broker stores a batch as raw bytes, without converting it into objects first. Most callers read only its header. The records are
-//! decoded only when a caller needs them.
+//! The broker stores a batch as raw bytes, without converting it into objects first. Most callers
+//! read only its header. The records are decoded only when a caller needs them.
 //!
-//! - Parsing checks only the framing: length, magic and completeness. Do not trust the other header fields until [`crate::validate`] or
-//!   [`LogOrder`] has checked them.
-//! - No input can cause a panic, and no length or count from the input is used unchecked as the size of an allocation.
+//! - Parsing checks only the framing: length, magic and completeness. Do not trust the other header
+//!   fields until [`crate::validate`] or [`LogOrder`] has checked them.
+//! - No input can cause a panic, and no length or count from the input is used unchecked as the
+//!   size of an allocation.
 //!
 //! The layout is in docs/formats/record-batch.md.
 

@@ -1,7 +1,9 @@
-//! Encodes and decodes Kafka's text checkpoint files, which consist of a version line, a count line, and one line per entry.
+//! Encodes and decodes Kafka's text checkpoint files, which consist of a version line, a count
+//! line, and one line per entry.
 //!
-//! ottla uses these formats so that it can share files with Kafka and Kafka's tools. One malformed line makes the whole file invalid.
-//! This module does no I/O, so replacing a file atomically and durably is up to the caller.
+//! ottla uses these formats so that it can share files with Kafka and Kafka's tools. One malformed
+//! line makes the whole file invalid. This module does no I/O, so replacing a file atomically and
+//! durably is up to the caller.
 //!
 //! The formats are in docs/formats/checkpoints.md.
 
@@ -14,13 +16,16 @@ use crate::ids::{LeaderEpoch, Offset};
 
 /// The file in a partition's directory that lists its leader epochs.
 pub const LEADER_EPOCH_FILE: &str = "leader-epoch-checkpoint";
-/// The file in a data directory that lists each log's recovery point, the offset below which the log has been synced.
+/// The file in a data directory that lists each log's recovery point, the offset below which the
+/// log has been synced.
 pub const RECOVERY_POINT_FILE: &str = "recovery-point-offset-checkpoint";
-/// The file in a data directory that lists log start offsets. A log that starts at its first segment's base offset needs no entry.
+/// The file in a data directory that lists log start offsets. A log that starts at its first
+/// segment's base offset needs no entry.
 pub const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 /// The file in a data directory that lists the high watermark of each log.
 pub const REPLICATION_FILE: &str = "replication-offset-checkpoint";
-/// The file in a data directory that lists, for each compacted log, the first offset that the cleaner has not compacted yet.
+/// The file in a data directory that lists, for each compacted log, the first offset that the
+/// cleaner has not compacted yet.
 pub const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
 
 const VERSION: u32 = 0;
@@ -31,7 +36,8 @@ pub enum CheckpointError {
     /// The file is not valid UTF-8.
     #[error("checkpoint is not UTF-8")]
     Encoding,
-    /// The last line has no newline, which means that the file may have been cut off in the middle of a number.
+    /// The last line has no newline, which means that the file may have been cut off in the middle
+    /// of a number.
     #[error("checkpoint ends within a line")]
     Unterminated,
     /// The first line is missing or does not hold the supported format version.
@@ -75,7 +81,8 @@ pub fn encode_epochs(cache: &EpochCache) -> String {
     out
 }
 
-/// Decodes a leader epoch checkpoint. If two entries are out of order, the later entry replaces the earlier, as in `EpochCache::assign`.
+/// Decodes a leader epoch checkpoint. If two entries are out of order, the later entry replaces the
+/// earlier, as in `EpochCache::assign`.
 ///
 /// # Errors
 /// See [`CheckpointError`].
@@ -91,7 +98,8 @@ pub fn decode_epochs(bytes: &[u8]) -> Result<EpochCache, CheckpointError> {
     Ok(EpochCache::from_entries(decode_entries(bytes, entry)?))
 }
 
-/// Encodes a checkpoint file that has one offset for each log, for example the recovery point or the high watermark.
+/// Encodes a checkpoint file that has one offset for each log, for example the recovery point or
+/// the high watermark.
 pub fn encode_offsets(offsets: &BTreeMap<LogName, Offset>) -> String {
     let mut out = version_and_count_lines(offsets.len());
     for (LogName { topic, partition }, offset) in offsets {
@@ -167,7 +175,8 @@ mod tests {
         }
     }
 
-    /// The sample texts in this test were written by Kafka 4.4.0's `LeaderEpochCheckpointFile` and `OffsetCheckpointFile`.
+    /// The sample texts in this test were written by Kafka 4.4.0's `LeaderEpochCheckpointFile` and
+    /// `OffsetCheckpointFile`.
     #[test]
     fn the_encoding_matches_kafka() {
         let kafka = "0\n2\n0 0\n3 120\n";

@@ -1,11 +1,15 @@
-//! Maintains a directory's `checksums` file. It stores the CRCs of files whose format has no checksum, such as indexes.
+//! Maintains a directory's `checksums` file. It stores the CRCs of files whose format has no
+//! checksum, such as indexes.
 //!
-//! - A file that does not match its recorded CRC is not used. No data is lost, because the file can be rebuilt from the log (invariant S8).
-//! - A file without a recorded CRC is trusted, because earlier releases recorded none. A damaged `checksums` file is treated as empty.
-//! - An intact file can also mismatch, which only costs a rebuild. For example, the node may crash after writing the file but before
-//!   recording its CRC, or an earlier release may change the file.
-//! - A large `checksums` file may be updated by appending lines. Earlier releases cannot read appended lines, so the file is rewritten
-//!   in full when the log is closed.
+//! - A file that does not match its recorded CRC is not used. No data is lost, because the file can
+//!   be rebuilt from the log (invariant S8).
+//! - A file without a recorded CRC is trusted, because earlier releases recorded none. A damaged
+//!   `checksums` file is treated as empty.
+//! - An intact file can also mismatch, which only costs a rebuild. For example, the node may crash
+//!   after writing the file but before recording its CRC, or an earlier release may change the
+//!   file.
+//! - A large `checksums` file may be updated by appending lines. Earlier releases cannot read
+//!   appended lines, so the file is rewritten in full when the log is closed.
 //!
 //! The format is described in docs/formats/log-directory.md.
 
@@ -23,13 +27,15 @@ use crate::directory::{Fault, replace_file_atomically};
 use crate::fs::{Fs, OpenMode, read_all, write_all_at};
 
 pub(crate) const FILE_NAME: &str = "checksums";
-/// A `checksums` file above this size is treated as damaged. The limit allows a million segments, even if half of the lines are outdated.
+/// A `checksums` file above this size is treated as damaged. The limit allows a million segments,
+/// even if half of the lines are outdated.
 const FILE_BYTES_MAX: u64 = 512 << 20;
-/// Up to this many entries, the `checksums` file is normally rewritten in full instead of appended to. Such a file takes about one disk
-/// block, so appending would save no I/O.
+/// Up to this many entries, the `checksums` file is normally rewritten in full instead of appended
+/// to. Such a file takes about one disk block, so appending would save no I/O.
 const ENTRY_COUNT_THRESHOLD_FOR_APPENDING: usize = 64;
 
-/// The CRCs in one directory's `checksums` file. The file is loaded on first use. Only one thread at a time may make changes.
+/// The CRCs in one directory's `checksums` file. The file is loaded on first use. Only one thread
+/// at a time may make changes.
 #[derive(Debug)]
 pub(crate) struct Checksums {
     fs: Arc<dyn Fs>,
@@ -41,14 +47,15 @@ pub(crate) struct Checksums {
 #[derive(Debug, Default)]
 struct LoadedChecksums {
     contents: DecodedChecksumsFile,
-    /// The file names whose entries have been removed from memory but are still on disk. The next write of the `checksums` file removes
-    /// these entries from the disk.
+    /// The file names whose entries have been removed from memory but are still on disk. The next
+    /// write of the `checksums` file removes these entries from the disk.
     dropped: Vec<String>,
 }
 
 impl LoadedChecksums {
-    /// Whether `count` lines may be appended to the `checksums` file. The file may grow to twice as many lines as it has current entries,
-    /// and must then be rewritten. This limit keeps the amortized cost of a change constant.
+    /// Whether `count` lines may be appended to the `checksums` file. The file may grow to twice as
+    /// many lines as it has current entries, and must then be rewritten. This limit keeps the
+    /// amortized cost of a change constant.
     fn has_room_for_lines(&self, count: usize) -> bool {
         self.contents.extent.lines + count <= 2 * self.contents.entries.len()
     }
@@ -64,10 +71,11 @@ impl Checksums {
         }
     }
 
-    /// Allows later changes to be appended to the `checksums` file, which is cheaper than a rewrite. Appends happen only while the feature
-    /// switch in `roll_write_policy` is on.
+    /// Allows later changes to be appended to the `checksums` file, which is cheaper than a
+    /// rewrite. Appends happen only while the feature switch in `roll_write_policy` is on.
     ///
-    /// Call [`Self::rewrite_file_if_appended_to`] before closing the log, because earlier releases cannot read appended lines.
+    /// Call [`Self::rewrite_file_if_appended_to`] before closing the log, because earlier releases
+    /// cannot read appended lines.
     pub(crate) fn enable_appends(&self, roll_write_policy: &Arc<SegmentRollWritePolicy>) {
         self.roll_write_policy
             .get_or_init(|| Arc::clone(roll_write_policy));
@@ -113,7 +121,8 @@ impl Checksums {
         self.with_loaded_checksums(|state| state.contents.entries.keys().cloned().collect())
     }
 
-    /// Reads the file `name` from this directory. Fails with `InvalidData` if the file has a recorded checksum and does not match it.
+    /// Reads the file `name` from this directory. Fails with `InvalidData` if the file has a
+    /// recorded checksum and does not match it.
     pub(crate) fn read_verified(&self, name: &str, bytes_max: u64) -> io::Result<Vec<u8>> {
         let bytes = read_all(&*self.fs, &self.dir.join(name), bytes_max)?;
         match self.expected_crc(name)? {
@@ -122,7 +131,8 @@ impl Checksums {
         }
     }
 
-    /// Replaces each named file with the given bytes, and records its new checksum. The caller must sync the directory.
+    /// Replaces each named file with the given bytes, and records its new checksum. The caller must
+    /// sync the directory.
     pub(crate) fn write_files_with_checksums(&self, files: &[(&str, &[u8])]) -> Result<(), Fault> {
         for (name, bytes) in files {
             replace_file_atomically(&*self.fs, &self.dir.join(name), bytes)?;
@@ -130,7 +140,8 @@ impl Checksums {
         self.record_checksums_of_files(files)
     }
 
-    /// Records the checksums of files that the caller has already written. Each pair is a file's name and its contents.
+    /// Records the checksums of files that the caller has already written. Each pair is a file's
+    /// name and its contents.
     pub(crate) fn record_checksums_of_files(&self, files: &[(&str, &[u8])]) -> Result<(), Fault> {
         let changes = files.iter().map(|(name, bytes)| EntryChange {
             name: (*name).to_owned(),
@@ -144,7 +155,8 @@ impl Checksums {
         self.persist_changes(vec![EntryChange::removal(name)])
     }
 
-    /// Drops the checksums of the deleted files `names` from memory. The entries stay in the `checksums` file until its next write.
+    /// Drops the checksums of the deleted files `names` from memory. The entries stay in the
+    /// `checksums` file until its next write.
     pub(crate) fn remove_entries_from_memory(
         &self,
         names: impl IntoIterator<Item = String>,
@@ -158,8 +170,8 @@ impl Checksums {
         })
     }
 
-    /// Rewrites the `checksums` file if it has appended lines, because earlier releases cannot read them. A crash leaves either the old or
-    /// the new file, and both are valid.
+    /// Rewrites the `checksums` file if it has appended lines, because earlier releases cannot read
+    /// them. A crash leaves either the old or the new file, and both are valid.
     pub(crate) fn rewrite_file_if_appended_to(&self) -> Result<(), Fault> {
         let has_additions = self.with_loaded_checksums(|state| state.contents.extent.has_additions);
         if has_additions.map_err(Fault::from_io_error)? {
@@ -168,9 +180,11 @@ impl Checksums {
         Ok(())
     }
 
-    /// Writes `changes` to the `checksums` file. Appends them if possible, and otherwise rewrites the file.
+    /// Writes `changes` to the `checksums` file. Appends them if possible, and otherwise rewrites
+    /// the file.
     ///
-    /// The `state` lock is not held during the write, so a thread that looks up a CRC does not have to wait for the fsync.
+    /// The `state` lock is not held during the write, so a thread that looks up a CRC does not have
+    /// to wait for the fsync.
     fn persist_changes(&self, mut changes: Vec<EntryChange>) -> Result<(), Fault> {
         self.with_loaded_checksums(|state| {
             changes.retain(|it| it.would_alter(&state.contents.entries));
@@ -182,7 +196,8 @@ impl Checksums {
         self.rewrite_file(&changes)
     }
 
-    /// Appends `changes` to the `checksums` file and syncs it. Returns false, and writes nothing, if the file has to be rewritten instead.
+    /// Appends `changes` to the `checksums` file and syncs it. Returns false, and writes nothing,
+    /// if the file has to be rewritten instead.
     fn try_append_changes(&self, changes: &[EntryChange]) -> Result<bool, Fault> {
         let Some(roll_write_policy) = self.roll_write_policy.get() else {
             return Ok(false);
@@ -202,7 +217,8 @@ impl Checksums {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             opened => opened.map_err(Fault::from_io_error)?,
         };
-        // A crash or a failed write may have left a partial line. If the file's length is unexpected, make the caller rewrite the file.
+        // A crash or a failed write may have left a partial line. If the file's length is
+        // unexpected, make the caller rewrite the file.
         if file.stat().map_err(Fault::from_io_error)?.len != extent.bytes {
             return Ok(false);
         }
@@ -252,7 +268,8 @@ pub(crate) fn checksum_mismatch_error() -> io::Error {
     )
 }
 
-/// Whether an error of [`Checksums::read_verified`] means that the file is damaged, rather than that reading it failed.
+/// Whether an error of [`Checksums::read_verified`] means that the file is damaged, rather than
+/// that reading it failed.
 pub(crate) fn is_corruption_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),

@@ -1,7 +1,9 @@
-//! The marker file `.kafka_cleanshutdown`, whose presence shows that a data directory was shut down cleanly.
+//! The marker file `.kafka_cleanshutdown`, whose presence shows that a data directory was shut down
+//! cleanly.
 //!
-//! The node reads and *deletes* the marker at startup, before it serves anything. Otherwise the next crash would look like a clean
-//! shutdown. The broker reports the marker's broker epoch to the controller, as proof that the broker's previous run lost no data.
+//! The node reads and *deletes* the marker at startup, before it serves anything. Otherwise the
+//! next crash would look like a clean shutdown. The broker reports the marker's broker epoch to the
+//! controller, as proof that the broker's previous run lost no data.
 
 use std::io;
 use std::path::Path;
@@ -22,7 +24,8 @@ pub fn encode(broker_epoch: i64) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CleanShutdownMarker {
     pub(crate) broker_epoch: Option<i64>,
-    /// The size of the data directory's journal file at shutdown. Markers written by Kafka or by earlier releases lack this field.
+    /// The size of the data directory's journal file at shutdown. Markers written by Kafka or by
+    /// earlier releases lack this field.
     pub(crate) journal_bytes: Option<u64>,
 }
 
@@ -32,7 +35,8 @@ impl CleanShutdownMarker {
             .to_string()
     }
 
-    /// Reads the clean shutdown marker of the data directory `dir`. Returns `None` if there is no marker.
+    /// Reads the clean shutdown marker of the data directory `dir`. Returns `None` if there is no
+    /// marker.
     pub(crate) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Self>> {
         let bytes = match read_all(fs, &dir.join(FILE), 4096) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -48,8 +52,9 @@ impl CleanShutdownMarker {
     }
 }
 
-/// Returns the broker epoch in a clean shutdown marker. Returns `None` if the marker is malformed, has an unknown version or has no valid
-/// epoch. For example, older brokers write empty markers. Without an epoch, the controller cannot treat the shutdown as clean.
+/// Returns the broker epoch in a clean shutdown marker. Returns `None` if the marker is malformed,
+/// has an unknown version or has no valid epoch. For example, older brokers write empty markers.
+/// Without an epoch, the controller cannot treat the shutdown as clean.
 pub fn decode(bytes: &[u8]) -> Option<i64> {
     let value: Value = serde_json::from_slice(bytes).ok()?;
     let is_known = value.get("version").and_then(Value::as_i64) == Some(0);

@@ -1,6 +1,7 @@
 //! A bounds-checked reader for untrusted bytes.
 //!
-//! A read beyond the end of the input returns `None`. No read panics or allocates. Integers are big-endian.
+//! A read beyond the end of the input returns `None`. No read panics or allocates. Integers are
+//! big-endian.
 
 /// Reads values from the front of a byte slice, and advances past each value.
 #[derive(Clone, Copy, Debug)]

@@ -1,9 +1,11 @@
-//! The state that all logs of a data directory share, such as the journal of log states, the I/O thread's job queue and the offline flag.
+//! The state that all logs of a data directory share, such as the journal of log states, the I/O
+//! thread's job queue and the offline flag.
 //!
-//! This module also decides how the directory reacts when a failed file system call is reported to it as a `Fault`:
+//! This module also decides how the directory reacts when a failed file system call is reported to
+//! it as a `Fault`:
 //!
-//! - A lack of disk space, file descriptors or memory is temporary, so the call can be retried later. While the disk is full, the directory
-//!   refuses appends but still serves reads.
+//! - A lack of disk space, file descriptors or memory is temporary, so the call can be retried
+//!   later. While the disk is full, the directory refuses appends but still serves reads.
 //! - Any other fault takes the directory offline until the node restarts.
 //! - Invariant S7: a failed sync takes the directory offline, and is not retried.
 
@@ -54,7 +56,8 @@ pub(crate) enum Fault {
     /// The disk is full. The operation can be retried.
     #[error("no space left on the disk")]
     Full,
-    /// The process or the machine is out of file descriptors or memory. The operation can be retried.
+    /// The process or the machine is out of file descriptors or memory. The operation can be
+    /// retried.
     #[error("out of file descriptors or memory")]
     OutOfResources(#[source] io::Error),
     /// A sync failed, so the contents of the disk are unknown (invariant S7).
@@ -77,7 +80,8 @@ impl Fault {
         }
     }
 
-    /// Classifies an error of [`Fs::sync_dir`]. `sync_dir` opens the directory first, so it can also fail for lack of file descriptors.
+    /// Classifies an error of [`Fs::sync_dir`]. `sync_dir` opens the directory first, so it can
+    /// also fail for lack of file descriptors.
     pub(crate) fn from_sync_dir_error(error: io::Error) -> Self {
         if is_out_of_resources(&error) {
             Self::OutOfResources(error)
@@ -107,12 +111,14 @@ pub(crate) fn is_disk_full_error(error: &io::Error) -> bool {
     )
 }
 
-/// Whether the error reports a lack of disk space, file descriptors or memory. A retry may succeed after such an error.
+/// Whether the error reports a lack of disk space, file descriptors or memory. A retry may succeed
+/// after such an error.
 pub(crate) fn is_transient_error(error: &io::Error) -> bool {
     is_disk_full_error(error) || is_out_of_resources(error)
 }
 
-/// Whether the error reports a resource limit of the process or the machine, rather than a problem of the disk.
+/// Whether the error reports a resource limit of the process or the machine, rather than a problem
+/// of the disk.
 pub(crate) fn is_out_of_resources(error: &io::Error) -> bool {
     let errno = error.raw_os_error().map(Errno::from_raw_os_error);
     matches!(
@@ -136,7 +142,8 @@ pub(crate) struct Directory {
     pub(crate) first_dirty_offsets: FirstDirtyOffsets,
     pub(crate) cleanup_delays: CleanupDelaysByLog,
     pub(crate) doubts: Arc<doubts::LogsInDoubt>,
-    /// The logs that the node no longer uses but keeps on disk. Each entry has the log's key and the name of its `-stray` subdirectory.
+    /// The logs that the node no longer uses but keeps on disk. Each entry has the log's key and
+    /// the name of its `-stray` subdirectory.
     pub(crate) strays: Mutex<std::collections::BTreeSet<(LogKey, String)>>,
     pub(crate) checksums: Checksums,
     pub(crate) roll_write_policy: Arc<cheap_rolls::SegmentRollWritePolicy>,
@@ -146,7 +153,8 @@ pub(crate) struct Directory {
     compacted: Mutex<BTreeMap<LogKey, Weak<LogShared>>>,
     health: Arc<Health>,
     is_full: AtomicBool,
-    /// When the last warning about a lack of descriptors or memory was logged, in milliseconds of the monotonic clock.
+    /// When the last warning about a lack of descriptors or memory was logged, in milliseconds of
+    /// the monotonic clock.
     out_of_resources_at: AtomicU64,
 }
 
@@ -200,7 +208,8 @@ impl Directory {
         self.clock.mono()
     }
 
-    /// Schedules `job` to run on the I/O thread after `delay`. The job never runs if the data directory is shut down first.
+    /// Schedules `job` to run on the I/O thread after `delay`. The job never runs if the data
+    /// directory is shut down first.
     pub(crate) fn run_after(&self, delay: Duration, job: impl FnOnce(&Arc<Self>) + Send + 'static) {
         let due = self.now().saturating_add(delay);
         self.queue.set_timer(due, TimerAction::Job(Box::new(job)));
@@ -216,8 +225,8 @@ impl Directory {
         self.health.failure().cloned()
     }
 
-    /// Whether the directory has at least `crowded_from` logs. To save I/O, a small log in such a directory may be closed without writing
-    /// its index files and producer snapshot.
+    /// Whether the directory has at least `crowded_from` logs. To save I/O, a small log in such a
+    /// directory may be closed without writing its index files and producer snapshot.
     pub(crate) fn has_many_logs(&self) -> bool {
         self.journal.len() >= self.crowded_from
     }
@@ -250,7 +259,8 @@ impl Directory {
         }
     }
 
-    /// Warns that a call failed for lack of file descriptors or memory. The directory stays online, and the caller must retry.
+    /// Warns that a call failed for lack of file descriptors or memory. The directory stays online,
+    /// and the caller must retry.
     pub(crate) fn warn_out_of_resources(&self, error: &io::Error) {
         let now = self.now();
         let said_at = &self.out_of_resources_at;
@@ -264,8 +274,8 @@ impl Directory {
         }
     }
 
-    /// Reacts to a failed file operation. A full disk suspends appends. A lack of file descriptors or memory is only logged. Any other
-    /// fault takes the directory offline.
+    /// Reacts to a failed file operation. A full disk suspends appends. A lack of file descriptors
+    /// or memory is only logged. Any other fault takes the directory offline.
     pub(crate) fn handle_fault(&self, fault: Fault) {
         match fault {
             Fault::Full => self.mark_disk_full(),
@@ -278,7 +288,8 @@ impl Directory {
         self.compacted.lock().insert(log.key, Arc::downgrade(log));
     }
 
-    /// Unregisters a log from the cleaner. Call it when the log is closed or compaction is disabled for the log.
+    /// Unregisters a log from the cleaner. Call it when the log is closed or compaction is disabled
+    /// for the log.
     pub(crate) fn unregister_from_cleaner(&self, key: LogKey) {
         self.compacted.lock().remove(&key);
         self.cleanup_delays
@@ -300,7 +311,8 @@ impl Directory {
     }
 }
 
-/// Replaces a file atomically by writing, syncing and renaming a temporary file. The caller must sync the directory.
+/// Replaces a file atomically by writing, syncing and renaming a temporary file. The caller must
+/// sync the directory.
 pub(crate) fn replace_file_atomically(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> Result<(), Fault> {
     let aside = path.with_added_extension("tmp");
     let file = fs

@@ -1,10 +1,13 @@
-//! The leader epoch cache, which records the offset at which each leader epoch of a log starts. Pure: it uses no I/O and no clock.
+//! The leader epoch cache, which records the offset at which each leader epoch of a log starts.
+//! Pure: it uses no I/O and no clock.
 //!
-//! Invariant R6: a follower compares its epochs with the leader's epochs to find the offset at which the logs diverge, and truncates there.
+//! Invariant R6: a follower compares its epochs with the leader's epochs to find the offset at
+//! which the logs diverge, and truncates there.
 //!
 //! - Both the epochs and their start offsets are strictly increasing.
-//! - An epoch is recorded when a replica becomes the leader, and also when a batch with a new epoch is appended. This can leave an entry
-//!   for an epoch without records, which is safer than missing an epoch.
+//! - An epoch is recorded when a replica becomes the leader, and also when a batch with a new epoch
+//!   is appended. This can leave an entry for an epoch without records, which is safer than missing
+//!   an epoch.
 //! - Looking up an epoch above all known epochs returns `None`, not the log end offset.
 
 use crate::ids::{LeaderEpoch, Offset};
@@ -21,7 +24,8 @@ pub struct EpochEntry {
 /// The result of looking up the end offset of a leader epoch in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The log's highest epoch at or below the requested epoch. If the log has only higher epochs, this field repeats the requested epoch.
+    /// The log's highest epoch at or below the requested epoch. If the log has only higher epochs,
+    /// this field repeats the requested epoch.
     pub epoch: LeaderEpoch,
     /// The start offset of the next higher epoch, or the log end offset if `epoch` is the latest.
     pub end: Offset,
@@ -50,8 +54,9 @@ impl EpochCache {
         cache
     }
 
-    /// Records that `epoch` begins at `start`, and removes conflicting entries. Does nothing if `epoch` is already the latest epoch and
-    /// begins at or below `start`. Returns true if the cache changed, which makes the `leader-epoch-checkpoint` file out of date.
+    /// Records that `epoch` begins at `start`, and removes conflicting entries. Does nothing if
+    /// `epoch` is already the latest epoch and begins at or below `start`. Returns true if the
+    /// cache changed, which makes the `leader-epoch-checkpoint` file out of date.
     pub fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if self
             .entries
@@ -72,7 +77,8 @@ impl EpochCache {
         true
     }
 
-    /// Returns where `epoch` ends in a log that ends at `log_end`. Returns `None` if the cache is empty or has only lower epochs.
+    /// Returns where `epoch` ends in a log that ends at `log_end`. Returns `None` if the cache is
+    /// empty or has only lower epochs.
     pub fn end_offset_for(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<EpochEnd> {
         let latest = self.latest()?;
         if epoch == latest.epoch {
@@ -82,7 +88,8 @@ impl EpochCache {
             });
         }
         let higher = self.entries.partition_point(|entry| entry.epoch <= epoch);
-        // If no entry has a higher epoch, the requested epoch is newer than all epochs of this log. Its end is unknown, so return `None`.
+        // If no entry has a higher epoch, the requested epoch is newer than all epochs of this log.
+        // Its end is unknown, so return `None`.
         let end = self.entries.get(higher)?.start;
         let floor = higher.checked_sub(1).and_then(|i| self.entries.get(i));
         Some(EpochEnd {
@@ -91,7 +98,8 @@ impl EpochCache {
         })
     }
 
-    /// The epoch in which `offset` was or will be written. Returns `None` for an offset below the first entry.
+    /// The epoch in which `offset` was or will be written. Returns `None` for an offset below the
+    /// first entry.
     pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         let end = self.entries.partition_point(|entry| entry.start <= offset);
         self.entries
@@ -101,8 +109,8 @@ impl EpochCache {
 
     /// Removes the epochs that start at or above `end`, and returns true if there were any.
     ///
-    /// Call this even if the log itself needs no truncation. A leader that failed before its first append leaves an entry at the log end
-    /// offset.
+    /// Call this even if the log itself needs no truncation. A leader that failed before its first
+    /// append leaves an entry at the log end offset.
     pub fn truncate_from_end(&mut self, end: Offset) -> bool {
         let kept = self.entries.partition_point(|entry| entry.start < end);
         let is_change = kept < self.entries.len();
@@ -110,7 +118,8 @@ impl EpochCache {
         is_change
     }
 
-    /// Trims the cache after the log start offset has advanced to `start`. Returns true if the cache changed.
+    /// Trims the cache after the log start offset has advanced to `start`. Returns true if the
+    /// cache changed.
     ///
     /// The epoch that contains that offset is changed to begin there, and older epochs are removed.
     pub fn truncate_from_start(&mut self, start: Offset) -> bool {
@@ -168,7 +177,8 @@ mod tests {
         Some((end.epoch.get(), end.end.get()))
     }
 
-    /// Regression in Kafka (KAFKA-6857): a follower that asked for an unknown epoch got the log end offset, and truncated nothing.
+    /// Regression in Kafka (KAFKA-6857): a follower that asked for an unknown epoch got the log end
+    /// offset, and truncated nothing.
     #[test]
     fn an_epoch_above_all_known_epochs_has_no_end_offset() {
         assert_eq!(epoch_end(&EpochCache::new(), 0, 9), None);
@@ -180,8 +190,8 @@ mod tests {
         assert_eq!(epoch_end(&cache, 1, 30), Some((1, 10)));
     }
 
-    /// Regression test: elections without appends left epoch entries at the log end offset. Truncation did not remove these entries, so the
-    /// follower never converged with its leader.
+    /// Regression test: elections without appends left epoch entries at the log end offset.
+    /// Truncation did not remove these entries, so the follower never converged with its leader.
     #[test]
     fn truncating_at_the_log_end_removes_an_empty_epoch() {
         let mut cache = cache_with_entries(&[(1, 0), (2, 10)]);

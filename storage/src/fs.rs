@@ -2,10 +2,13 @@
 //!
 //! - A write is visible immediately, but durable only after [`File::sync`].
 //! - Creating, renaming or removing a file is durable only after [`Fs::sync_dir`] on its directory.
-//! - [`Fs::create_dir`] makes the new directory durable before it returns. Otherwise a crash could lose the synced files inside it.
-//! - An implementation never retries a failed sync. It returns the error, and the caller takes the data directory offline (invariant S7).
+//! - [`Fs::create_dir`] makes the new directory durable before it returns. Otherwise a crash could
+//!   lose the synced files inside it.
+//! - An implementation never retries a failed sync. It returns the error, and the caller takes the
+//!   data directory offline (invariant S7).
 //!
-//! [`StdFs`] is the real implementation. Tests also use an in-memory disk, and a wrapper over real files that can discard unsynced writes.
+//! [`StdFs`] is the real implementation. Tests also use an in-memory disk, and a wrapper over real
+//! files that can discard unsynced writes.
 
 #![expect(
     clippy::missing_errors_doc,
@@ -33,9 +36,11 @@ pub enum OpenMode {
     Read,
     /// Opens an existing file for reading and writing.
     Existing,
-    /// Opens a file for reading and writing, and creates it if it is missing. An existing file keeps its contents.
+    /// Opens a file for reading and writing, and creates it if it is missing. An existing file
+    /// keeps its contents.
     Create,
-    /// Creates an empty file for reading and writing. Fails with `AlreadyExists` if the name is taken.
+    /// Creates an empty file for reading and writing. Fails with `AlreadyExists` if the name is
+    /// taken.
     New,
 }
 
@@ -66,24 +71,28 @@ pub struct Space {
     pub available: u64,
 }
 
-/// An open file. Each read or write specifies its own byte position, so several readers and one writer can share the handle.
+/// An open file. Each read or write specifies its own byte position, so several readers and one
+/// writer can share the handle.
 pub trait File: Debug + Send + Sync {
-    /// Reads from `position` until `buf` is full or the file ends. Returns the number of bytes read.
+    /// Reads from `position` until `buf` is full or the file ends. Returns the number of bytes
+    /// read.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
 
-    /// Writes `bufs` consecutively at `position` with one system call. Returns the number of bytes written, which may be less than asked.
+    /// Writes `bufs` consecutively at `position` with one system call. Returns the number of bytes
+    /// written, which may be less than asked.
     ///
     /// Writing at the end extends the file. A full disk causes the error `StorageFull`.
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
 
-    /// Makes the file's data and length durable (`fdatasync`). After an error, the caller must take the data directory offline
-    /// (invariant S7).
+    /// Makes the file's data and length durable (`fdatasync`). After an error, the caller must take
+    /// the data directory offline (invariant S7).
     fn sync(&self) -> io::Result<()>;
 
-    /// Starts to write the data to the disk without waiting for it, so that the next [`File::sync`] takes less time.
+    /// Starts to write the data to the disk without waiting for it, so that the next [`File::sync`]
+    /// takes less time.
     ///
-    /// This method makes nothing durable, and an implementation may do nothing at all. After an error, the caller must take the data
-    /// directory offline (invariant S7).
+    /// This method makes nothing durable, and an implementation may do nothing at all. After an
+    /// error, the caller must take the data directory offline (invariant S7).
     fn start_sync(&self) -> io::Result<()> {
         Ok(())
     }
@@ -91,7 +100,8 @@ pub trait File: Debug + Send + Sync {
     /// Truncates the file to `len` bytes, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
-    /// Reserves disk space for the file's first `len` bytes. On systems other than Linux, a shorter file is also extended to `len` bytes.
+    /// Reserves disk space for the file's first `len` bytes. On systems other than Linux, a shorter
+    /// file is also extended to `len` bytes.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
     /// Returns the file's length and modification time.
@@ -100,7 +110,8 @@ pub trait File: Debug + Send + Sync {
     /// Sets the file's modification time.
     fn set_modified(&self, modified: WallMillis) -> io::Result<()>;
 
-    /// The file descriptor, for system calls such as `sendfile`. `None` if the file lives in memory.
+    /// The file descriptor, for system calls such as `sendfile`. `None` if the file lives in
+    /// memory.
     fn fd(&self) -> Option<BorrowedFd<'_>>;
 }
 
@@ -112,23 +123,28 @@ pub trait Fs: Debug + Send + Sync {
     /// Returns the entries of `dir`, sorted by name. Names that are not UTF-8 are skipped.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
 
-    /// Creates `dir` and its missing parents, and makes each directory durable before creating the next.
+    /// Creates `dir` and its missing parents, and makes each directory durable before creating the
+    /// next.
     ///
-    /// If `dir` already exists, this method still tries to sync its parent. An earlier process may have been killed between creating `dir`
-    /// and syncing.
+    /// If `dir` already exists, this method still tries to sync its parent. An earlier process may
+    /// have been killed between creating `dir` and syncing.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Renames a file or a directory. If a file named `to` exists, that file is replaced atomically.
+    /// Renames a file or a directory. If a file named `to` exists, that file is replaced
+    /// atomically.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Removes a file, or a directory with all its contents. Fails with `NotFound` if `path` does not exist.
+    /// Removes a file, or a directory with all its contents. Fails with `NotFound` if `path` does
+    /// not exist.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes the entries of `dir` durable. An error for lack of file descriptors or memory means that the sync was not attempted. After any
-    /// other error, the caller must take the data directory offline (invariant S7).
+    /// Makes the entries of `dir` durable. An error for lack of file descriptors or memory means
+    /// that the sync was not attempted. After any other error, the caller must take the data
+    /// directory offline (invariant S7).
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Creates `path` if needed and locks it against other processes until the returned file is dropped.
+    /// Creates `path` if needed and locks it against other processes until the returned file is
+    /// dropped.
     ///
     /// Fails with `WouldBlock` if another process holds the lock.
     fn lock(&self, path: &Path) -> io::Result<Arc<dyn File>>;
@@ -136,7 +152,8 @@ pub trait Fs: Debug + Send + Sync {
     /// The capacity and free space of the volume that holds `dir`.
     fn space(&self, dir: &Path) -> io::Result<Space>;
 
-    /// The number of free bytes that are reserved for privileged processes, on the volume that holds `dir`.
+    /// The number of free bytes that are reserved for privileged processes, on the volume that
+    /// holds `dir`.
     fn reserved(&self, _dir: &Path) -> io::Result<u64> {
         Ok(0)
     }
@@ -163,8 +180,9 @@ pub fn read_exact_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Resu
     }
 }
 
-/// Enables `O_DIRECT` on `file`, so that reads bypass the page cache. Returns false if `O_DIRECT` does not work for this file. If the
-/// result is true, the file must be read with [`read_direct_at`].
+/// Enables `O_DIRECT` on `file`, so that reads bypass the page cache. Returns false if `O_DIRECT`
+/// does not work for this file. If the result is true, the file must be read with
+/// [`read_direct_at`].
 pub(crate) fn try_enable_direct_io(file: &dyn File) -> bool {
     if let Some(fd) = file.fd()
         && set_direct(fd, true).is_ok()
@@ -178,7 +196,8 @@ pub(crate) fn try_enable_direct_io(file: &dyn File) -> bool {
     false
 }
 
-/// Like [`File::read_at`], for a file with `O_DIRECT` enabled. Reads through an aligned buffer, so `buf` and `position` may be unaligned.
+/// Like [`File::read_at`], for a file with `O_DIRECT` enabled. Reads through an aligned buffer, so
+/// `buf` and `position` may be unaligned.
 pub(crate) fn read_direct_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<usize> {
     const ALIGNMENT: usize = 4096;
     let fd = file.fd().ok_or(io::ErrorKind::Unsupported)?;
@@ -228,7 +247,8 @@ pub fn write_all_at(file: &dyn File, mut bytes: &[u8], mut position: u64) -> io:
     Ok(())
 }
 
-/// Atomically replaces the contents of `path`. Writes and syncs a temporary file, renames it, and syncs the directory.
+/// Atomically replaces the contents of `path`. Writes and syncs a temporary file, renames it, and
+/// syncs the directory.
 ///
 /// After a crash the file holds either what it held before or all of `bytes`.
 pub fn replace(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> io::Result<()> {

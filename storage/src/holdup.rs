@@ -1,8 +1,10 @@
-//! Tracks *cleanup delays*, the conditions that currently delay retention or compaction of the logs in a data directory.
+//! Tracks *cleanup delays*, the conditions that currently delay retention or compaction of the logs
+//! in a data directory.
 //!
-//! - A cleanup delay is recorded by the code that encounters it, such as the cleaner. Listing the cleanup delays therefore needs no scan of the logs and
-//!   no disk I/O.
-//! - Most cleanup delays are normal and end by themselves. The code that reads the list decides which cleanup delays have lasted too long.
+//! - A cleanup delay is recorded by the code that encounters it, such as the cleaner. Listing the
+//!   cleanup delays therefore needs no scan of the logs and no disk I/O.
+//! - Most cleanup delays are normal and end by themselves. The code that reads the list decides
+//!   which cleanup delays have lasted too long.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +16,8 @@ use crate::journal::LogKey;
 use crate::log::LogShared;
 use crate::time::{MonoMillis, WallMillis};
 
-/// The default of `message.timestamp.after.max.ms`, which limits how far a record's timestamp may be ahead of the broker's clock.
+/// The default of `message.timestamp.after.max.ms`, which limits how far a record's timestamp may
+/// be ahead of the broker's clock.
 const DEFAULT_FUTURE_TIMESTAMP_TOLERANCE: Duration = Duration::from_hours(1);
 
 /// A condition that delays the retention or compaction of a log.
@@ -26,17 +29,20 @@ pub enum Holdup {
         producer: ProducerId,
         /// The offset of the transaction's first record.
         first_offset: Offset,
-        /// When this transaction became the log's oldest open transaction, or when the log was opened if that is later. Record timestamps
-        /// are not used, because clients choose them.
+        /// When this transaction became the log's oldest open transaction, or when the log was
+        /// opened if that is later. Record timestamps are not used, because clients choose them.
         since: MonoMillis,
     },
-    /// The log's first segment has a timestamp far in the future, which delays its deletion under `retention.ms`.
+    /// The log's first segment has a timestamp far in the future, which delays its deletion under
+    /// `retention.ms`.
     RetentionTimestamp(Postdated),
-    /// The next segment to compact has a timestamp far in the future, which delays its compaction under `min.compaction.lag.ms`.
+    /// The next segment to compact has a timestamp far in the future, which delays its compaction
+    /// under `min.compaction.lag.ms`.
     CompactionTimestamp(Postdated),
     /// The cleaner is compacting the log now.
     Round {
-        /// When the cleaner last made progress on this log, by starting the compaction or by reading or writing.
+        /// When the cleaner last made progress on this log, by starting the compaction or by
+        /// reading or writing.
         advanced_at: MonoMillis,
     },
     /// The log needs compaction, but the latest attempts have failed.
@@ -50,7 +56,8 @@ pub enum Holdup {
         /// The error of the latest failure.
         reason: String,
     },
-    /// Expired tombstones or transaction markers cannot be removed yet. All replicas must first compact past those records (invariant R10).
+    /// Expired tombstones or transaction markers cannot be removed yet. All replicas must first
+    /// compact past those records (invariant R10).
     Deletes {
         /// When the earliest tombstone or marker expired.
         horizon: WallMillis,
@@ -62,17 +69,20 @@ pub enum Holdup {
 /// A segment whose timestamp may be in the future, which would delay its deletion or compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Postdated {
-    /// The segment's highest timestamp, or its file's modification time if no record has a timestamp.
+    /// The segment's highest timestamp, or its file's modification time if no record has a
+    /// timestamp.
     pub timestamp: WallMillis,
     /// The offset after the segment's last record.
     pub end: Offset,
-    /// How long after `timestamp` the segment may be deleted (`retention.ms`) or compacted (`min.compaction.lag.ms`).
+    /// How long after `timestamp` the segment may be deleted (`retention.ms`) or compacted
+    /// (`min.compaction.lag.ms`).
     pub wait: Duration,
 }
 
 impl Postdated {
-    /// Whether the timestamp lies more than `wait` in the future, beyond one hour of tolerance for clock skew. Because `wait` starts
-    /// only at the timestamp, such a segment waits more than twice as long as configured for its deletion or compaction.
+    /// Whether the timestamp lies more than `wait` in the future, beyond one hour of tolerance for
+    /// clock skew. Because `wait` starts only at the timestamp, such a segment waits more than
+    /// twice as long as configured for its deletion or compaction.
     pub fn is_far_ahead(&self, now: WallMillis) -> bool {
         self.timestamp
             > now
@@ -81,8 +91,8 @@ impl Postdated {
     }
 }
 
-/// The reasons why retention or compaction can be delayed. These are the variants of `Holdup` without their data. A log has at most one
-/// `Holdup` of each kind.
+/// The reasons why retention or compaction can be delayed. These are the variants of `Holdup`
+/// without their data. A log has at most one `Holdup` of each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum CleanupDelayKind {
     Transaction,
@@ -150,11 +160,11 @@ impl LogShared {
         self.update_cleanup_delay_reason(kind, |_| holdup);
     }
 
-    /// Updates the recorded reason (`Holdup`) why this log's retention or compaction is delayed. `change` maps the current reason of this
-    /// `kind` to the new one.
+    /// Updates the recorded reason (`Holdup`) why this log's retention or compaction is delayed.
+    /// `change` maps the current reason of this `kind` to the new one.
     ///
-    /// Does nothing if the log is closed, or if the reason is about compaction and compaction is disabled. Such a late update could leave
-    /// a reason that is never cleared.
+    /// Does nothing if the log is closed, or if the reason is about compaction and compaction is
+    /// disabled. Such a late update could leave a reason that is never cleared.
     pub(crate) fn update_cleanup_delay_reason(
         &self,
         kind: CleanupDelayKind,

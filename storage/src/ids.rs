@@ -1,8 +1,9 @@
 //! Types for the offsets, epochs, sequence numbers and ids in a log.
 //!
-//! - Every value is within its legal range. The protocol's negative values for "none", "earliest" or "unknown" are converted to `Option`s
-//!   or enums when they are decoded.
-//! - Sequence numbers wrap from `i32::MAX` to 0, as the protocol requires. Arithmetic on the other types is checked or saturating.
+//! - Every value is within its legal range. The protocol's negative values for "none", "earliest"
+//!   or "unknown" are converted to `Option`s or enums when they are decoded.
+//! - Sequence numbers wrap from `i32::MAX` to 0, as the protocol requires. Arithmetic on the other
+//!   types is checked or saturating.
 
 use std::fmt;
 use std::str::FromStr;
@@ -22,7 +23,8 @@ macro_rules! non_negative {
             /// The highest value.
             pub const MAX: Self = Self(<$raw>::MAX);
 
-            /// Converts a number from the protocol. Returns `None` if it is negative, which the protocol uses for values such as "unknown".
+            /// Converts a number from the protocol. Returns `None` if it is negative, which the
+            /// protocol uses for values such as "unknown".
             pub const fn from_wire(raw: $raw) -> Option<Self> {
                 if raw >= 0 { Some(Self(raw)) } else { None }
             }
@@ -56,7 +58,8 @@ macro_rules! non_negative {
 }
 
 non_negative! {
-    /// The number of a record within its partition, starting at 0. It is a big-endian `i64` on the wire.
+    /// The number of a record within its partition, starting at 0. It is a big-endian `i64` on the
+    /// wire.
     Offset(i64)
 }
 
@@ -76,7 +79,8 @@ non_negative! {
 }
 
 non_negative! {
-    /// The number that a producer assigns to each of its records in a partition. It starts at 0 and wraps after `i32::MAX`.
+    /// The number that a producer assigns to each of its records in a partition. It starts at 0 and
+    /// wraps after `i32::MAX`.
     Sequence(i32)
 }
 
@@ -144,7 +148,8 @@ impl Sequence {
     /// Adds `count` to the sequence number, wrapping from `i32::MAX` to 0 as the protocol does.
     #[must_use]
     pub const fn wrapping_add(self, count: u32) -> Self {
-        // The mask reduces the sum modulo 2^31, so an overflow of the `u32` does not affect the result.
+        // The mask reduces the sum modulo 2^31, so an overflow of the `u32` does not affect the
+        // result.
         #[expect(clippy::cast_possible_wrap, reason = "the mask clears the sign bit")]
         Self((self.0.unsigned_abs().wrapping_add(count) & 0x7fff_ffff) as i32)
     }
@@ -176,7 +181,8 @@ macro_rules! uuid_id {
         pub struct $name(Uuid);
 
         impl $name {
-            /// Wraps a UUID. Kafka uses the all-zero UUID for "no id", but this function does not reject that value.
+            /// Wraps a UUID. Kafka uses the all-zero UUID for "no id", but this function does not
+            /// reject that value.
             pub const fn new(uuid: Uuid) -> Self {
                 Self(uuid)
             }
@@ -216,7 +222,8 @@ uuid_id! {
 const BASE64URL_ALPHABET: &[u8; 64] =
     b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// Encodes 128 bits as 22 characters of six bits each. The last character holds two data bits and four zero bits.
+/// Encodes 128 bits as 22 characters of six bits each. The last character holds two data bits and
+/// four zero bits.
 fn encode_base64url(raw: u128) -> impl Iterator<Item = char> {
     let sextet = move |i: u32| {
         if i < 21 {
@@ -246,7 +253,8 @@ fn parse_base64url(text: &str) -> Option<u128> {
         .try_fold(0_u128, |raw, c| Some((raw << 6) | sextet(c)?))?;
     let [last] = last else { return None };
     let low = sextet(last)?;
-    // The last character has four unused bits. They must be zero, so that each id has only one text form.
+    // The last character has four unused bits. They must be zero, so that each id has only one text
+    // form.
     (low.trailing_zeros() >= 4).then_some((high << 2) | (low >> 4))
 }
 
@@ -281,7 +289,8 @@ mod tests {
         assert_eq!(Offset::ZERO.checked_add(u64::MAX), None);
     }
 
-    /// Checks the text of Kafka's `Uuid.METADATA_TOPIC_ID`, whose value is 1, and of an id with all bits set.
+    /// Checks the text of Kafka's `Uuid.METADATA_TOPIC_ID`, whose value is 1, and of an id with all
+    /// bits set.
     #[test]
     fn the_text_form_of_ids_matches_kafka() {
         assert_eq!(

@@ -1,10 +1,14 @@
-//! Imports a partition directory that Apache Kafka wrote. The result is a cleanly closed ottla log (decision 0038).
+//! Imports a partition directory that Apache Kafka wrote. The result is a cleanly closed ottla log
+//! (decision 0038).
 //!
-//! - Kafka's files are never modified. Each imported batch is checked for its offset order, epoch order and CRC (invariants S2, S3, S4).
-//! - Indexes, producer state and aborted transactions are rebuilt from the batches, because Kafka maintains those files by different rules.
-//! - An offset gap between two segments is covered by a new segment with an empty batch (a filler), so no imported segment is modified.
-//! - A segment is hard-linked only if it is sealed, synced and committed, because Kafka will not modify such a segment. All other segments
-//!   are copied.
+//! - Kafka's files are never modified. Each imported batch is checked for its offset order, epoch
+//!   order and CRC (invariants S2, S3, S4).
+//! - Indexes, producer state and aborted transactions are rebuilt from the batches, because Kafka
+//!   maintains those files by different rules.
+//! - An offset gap between two segments is covered by a new segment with an empty batch (a filler),
+//!   so no imported segment is modified.
+//! - A segment is hard-linked only if it is sealed, synced and committed, because Kafka will not
+//!   modify such a segment. All other segments are copied.
 
 mod files;
 mod read;
@@ -37,23 +41,26 @@ pub struct KafkaLog {
     pub topic: String,
     /// The topic's id.
     pub id: LogId,
-    /// The log start offset from the checkpoint. If the first segment's base offset is higher, the log starts there instead.
+    /// The log start offset from the checkpoint. If the first segment's base offset is higher, the
+    /// log starts there instead.
     pub log_start: Offset,
     /// The offset below which all records were committed.
     pub high_watermark: Offset,
     /// The offset below which all records were synced.
     pub recovery_point: Offset,
-    /// Whether Kafka shut down cleanly. After a clean shutdown, an invalid batch means corruption, so the import fails.
+    /// Whether Kafka shut down cleanly. After a clean shutdown, an invalid batch means corruption,
+    /// so the import fails.
     pub is_clean: bool,
 }
 
 /// How a log is imported.
 #[derive(Clone, Copy, Debug)]
 pub struct ImportOptions<'a> {
-    /// The directory to create for the imported log. With `None`, the log is only checked and nothing is written.
+    /// The directory to create for the imported log. With `None`, the log is only checked and
+    /// nothing is written.
     pub to: Option<&'a Path>,
-    /// The id of the device that holds the destination directory `to`. Kafka's segments on the same device may be hard-linked instead of
-    /// copied. With `None`, all segments are copied.
+    /// The id of the device that holds the destination directory `to`. Kafka's segments on the same
+    /// device may be hard-linked instead of copied. With `None`, all segments are copied.
     pub links_on: Option<u64>,
     /// The current time, which decides which producer ids have expired.
     pub now: WallMillis,
@@ -64,17 +71,22 @@ pub struct ImportOptions<'a> {
 /// The result of importing a log.
 #[derive(Clone, Debug, Default)]
 pub struct ImportedLog {
-    /// The state to record for the log in the data directory's partition journal. `None` if the import wrote no files.
+    /// The state to record for the log in the data directory's partition journal. `None` if the
+    /// import wrote no files.
     pub state: Option<LogState>,
     /// The offset after the last record.
     pub log_end: Offset,
-    /// The total size in bytes of the segments that are hard-linked to Kafka's files. A dry run reports the expected total.
+    /// The total size in bytes of the segments that are hard-linked to Kafka's files. A dry run
+    /// reports the expected total.
     pub linked_bytes: u64,
-    /// The total size in bytes of the segments that are copied from Kafka's files. A dry run reports the expected total.
+    /// The total size in bytes of the segments that are copied from Kafka's files. A dry run
+    /// reports the expected total.
     pub copied_bytes: u64,
-    /// The size of the tail that was skipped because Kafka had crashed during a write. The tail begins at the first invalid batch.
+    /// The size of the tail that was skipped because Kafka had crashed during a write. The tail
+    /// begins at the first invalid batch.
     pub torn_bytes: u64,
-    /// The first gap between the end offset of one segment and the base offset of the next, if there is any.
+    /// The first gap between the end offset of one segment and the base offset of the next, if
+    /// there is any.
     pub first_gap: Option<Range<Offset>>,
 }
 
@@ -87,7 +99,8 @@ pub enum ImportError {
          those records in Kafka, or copy them to a new topic"
     )]
     OldFormat(PathBuf),
-    /// A segment is damaged in a way that an interrupted write does not explain. The fields are its path and the byte position.
+    /// A segment is damaged in a way that an interrupted write does not explain. The fields are its
+    /// path and the byte position.
     #[error(
         "{0} is damaged at byte {1}. Let Kafka copy this replica again from another node, or restore the file from a backup"
     )]
@@ -109,9 +122,11 @@ pub enum ImportError {
 struct ReplayedState {
     log_start: Offset,
     order: LogOrder,
-    /// The leader epochs from Kafka's checkpoint file. `None` if there is no readable checkpoint, or a batch contradicts it.
+    /// The leader epochs from Kafka's checkpoint file. `None` if there is no readable checkpoint,
+    /// or a batch contradicts it.
     ///
-    /// These epochs are preferred to `seen_epochs`, because they include epochs whose batches were removed by compaction.
+    /// These epochs are preferred to `seen_epochs`, because they include epochs whose batches were
+    /// removed by compaction.
     listed_epochs: Option<EpochCache>,
     seen_epochs: EpochCache,
     producers: ProducerStates,
@@ -133,7 +148,8 @@ impl ReplayedState {
         }
     }
 
-    /// If the batches read so far end below `offset`, records the missing offsets as a gap and expects the next batch at `offset`.
+    /// If the batches read so far end below `offset`, records the missing offsets as a gap and
+    /// expects the next batch at `offset`.
     fn record_offset_gap_up_to(&mut self, offset: Offset) {
         let end = self.order.next_offset();
         let epoch = self.order.last_epoch();
@@ -143,7 +159,8 @@ impl ReplayedState {
         }
     }
 
-    /// Applies the next batch to the rebuilt state. Returns false, and changes nothing, if the batch is invalid or out of order.
+    /// Applies the next batch to the rebuilt state. Returns false, and changes nothing, if the
+    /// batch is invalid or out of order.
     fn apply_batch(&mut self, batch: &BatchView<'_>) -> bool {
         let header = batch.header();
         let mut order = self.order;
@@ -169,7 +186,8 @@ impl ReplayedState {
 }
 
 impl KafkaLog {
-    /// Checks Kafka's log and calls `each` for every imported batch. If `options.to` is set, also writes and syncs the new log.
+    /// Checks Kafka's log and calls `each` for every imported batch. If `options.to` is set, also
+    /// writes and syncs the new log.
     ///
     /// Nothing is written for an empty log that starts at offset 0.
     ///
@@ -211,7 +229,8 @@ impl KafkaLog {
             let is_final =
                 next.is_some_and(|next| next <= self.high_watermark.min(self.recovery_point));
             if let Some(new) = new.as_ref().filter(|_| !is_final && base > log_start) {
-                // Write a producer snapshot at the segment's start. A later truncation of this segment then need not replay older segments.
+                // Write a producer snapshot at the segment's start. A later truncation of this
+                // segment then need not replay older segments.
                 new.write_producer_snapshot(base, &replay.producers)?;
             }
             let (segment, end) = replay_segment(&path, base, next, &mut replay, each)?;

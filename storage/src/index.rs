@@ -1,11 +1,14 @@
-//! The sparse offset index and time index of a segment, in Kafka's layout. Pure: it uses no I/O and no clock.
+//! The sparse offset index and time index of a segment, in Kafka's layout. Pure: it uses no I/O and
+//! no clock.
 //!
-//! - Invariant S8: an index is only a cache. Requests return the same results if an index is lost, rebuilt or rejected. A lookup may return
-//!   a position before the wanted batch, but never after that batch.
-//! - In the offset index, offsets and positions strictly increase. In the time index, timestamps strictly increase and offsets never
-//!   decrease. An entry that violates this order is not appended, and a file that violates it is corrupt.
-//! - The active segment's indexes are in memory. One writer appends entries, and readers use snapshots. A sealed segment's indexes are read
-//!   from the index files, once those are written.
+//! - Invariant S8: an index is only a cache. Requests return the same results if an index is lost,
+//!   rebuilt or rejected. A lookup may return a position before the wanted batch, but never after
+//!   that batch.
+//! - In the offset index, offsets and positions strictly increase. In the time index, timestamps
+//!   strictly increase and offsets never decrease. An entry that violates this order is not
+//!   appended, and a file that violates it is corrupt.
+//! - The active segment's indexes are in memory. One writer appends entries, and readers use
+//!   snapshots. A sealed segment's indexes are read from the index files, once those are written.
 //!
 //! The layout is in docs/formats/indexes.md.
 
@@ -84,8 +87,9 @@ fn relative_offset(base: Offset, offset: Offset) -> Result<u32, IndexError> {
         .ok_or(IndexError::OutOfRange { base, offset })
 }
 
-/// Like `slice::partition_point`, but searches the numbers `0..len`. Returns the first number for which `is_before` is false, or `len` if
-/// there is none. `is_before` must also be false for all higher numbers.
+/// Like `slice::partition_point`, but searches the numbers `0..len`. Returns the first number for
+/// which `is_before` is false, or `len` if there is none. `is_before` must also be false for all
+/// higher numbers.
 pub(crate) fn partition_point(len: usize, is_before: impl Fn(usize) -> bool) -> usize {
     let mut low = 0;
     let mut high = len;

@@ -1,14 +1,19 @@
-//! The partition journal, which records the state of every log in a data directory. The node can read these states without opening a log.
+//! The partition journal, which records the state of every log in a data directory. The node can
+//! read these states without opening a log.
 //!
-//! The journal is one append-only file of checksummed records. Each record holds the whole state of one log, so the last record of a log is
-//! its current state. The format is described in docs/formats/partition-journal.md.
+//! The journal is one append-only file of checksummed records. Each record holds the whole state of
+//! one log, so the last record of a log is its current state. The format is described in
+//! docs/formats/partition-journal.md.
 //!
-//! - A log is marked dirty before its first unsynced write. It is marked clean only after all its writes are synced.
+//! - A log is marked dirty before its first unsynced write. It is marked clean only after all its
+//!   writes are synced.
 //! - A crash can leave an incomplete write, called a *torn tail*, at the end of the file.
-//! - Invalid bytes that are followed by an intact record are damage, not a torn tail. Replay skips them. They may have held a log's
-//!   latest record, so a log's state may be outdated unless the journal has a record for that log after the damage.
-//! - Any thread may call `put`, which never syncs. After startup, only the I/O thread may call `compact`. The threads that serve requests
-//!   must not call `sync`, because it waits for the disk.
+//! - Invalid bytes that are followed by an intact record are damage, not a torn tail. Replay skips
+//!   them. They may have held a log's latest record, so a log's state may be outdated unless the
+//!   journal has a record for that log after the damage.
+//! - Any thread may call `put`, which never syncs. After startup, only the I/O thread may call
+//!   `compact`. The threads that serve requests must not call `sync`, because it waits for the
+//!   disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -35,8 +40,8 @@ pub(crate) use replay::{ReplayedJournal, replay};
 pub const FILE_NAME: &str = "partition-journal";
 /// The size that the journal must exceed before compaction becomes due.
 const COMPACTION_THRESHOLD_BYTES: u64 = 1 << 20;
-/// The journal is due for compaction only if it is more than this many times the size of its live records. The live records are the
-/// latest record of each log.
+/// The journal is due for compaction only if it is more than this many times the size of its live
+/// records. The live records are the latest record of each log.
 const COMPACTION_THRESHOLD_RATIO: u64 = 4;
 
 /// Identifies a log within a data directory, by topic id and partition number.
@@ -56,14 +61,17 @@ impl std::fmt::Display for LogKey {
 
 /// The state of one log, as recorded in the journal.
 ///
-/// Invariant S1: `recovery_point <= log_end`, `log_start <= log_end`, and everything below `recovery_point` is on stable storage.
+/// Invariant S1: `recovery_point <= log_end`, `log_start <= log_end`, and everything below
+/// `recovery_point` is on stable storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogState {
-    /// The topic's name. Together with the partition number, it gives the name of the log's directory.
+    /// The topic's name. Together with the partition number, it gives the name of the log's
+    /// directory.
     pub topic: Arc<str>,
     /// All records below this offset are on stable storage.
     pub recovery_point: Offset,
-    /// The log end offset when this state was recorded. If `is_dirty` is false, the log still ends at this offset.
+    /// The log end offset when this state was recorded. If `is_dirty` is false, the log still ends
+    /// at this offset.
     pub log_end: Offset,
     /// The first offset that may be read.
     pub log_start: Offset,
@@ -75,7 +83,8 @@ pub struct LogState {
     pub active_base: Offset,
     /// The size in bytes that the active segment had when the log ended at `log_end`.
     pub active_size: u64,
-    /// Whether the log needs a recovery scan after a crash, for example because it may have unsynced writes.
+    /// Whether the log needs a recovery scan after a crash, for example because it may have
+    /// unsynced writes.
     pub is_dirty: bool,
 }
 
@@ -119,17 +128,20 @@ impl JournalError {
     }
 }
 
-/// The open partition journal of a data directory. It is an append-only file that records the state of each log.
+/// The open partition journal of a data directory. It is an append-only file that records the state
+/// of each log.
 #[derive(Debug)]
 pub struct Journal {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     inner: Mutex<JournalState>,
-    /// Whether a sync has failed. The mutex also lets only one sync run at a time. If two ran at once, the kernel would report a write
-    /// error to only one of them, and the other would seem to succeed.
+    /// Whether a sync has failed. The mutex also lets only one sync run at a time. If two ran at
+    /// once, the kernel would report a write error to only one of them, and the other would seem to
+    /// succeed.
     has_sync_failed: Mutex<bool>,
     existed_at_start: bool,
-    /// The logs whose latest journal entry may be lost, because the journal is damaged. `None` if no damage was found at startup.
+    /// The logs whose latest journal entry may be lost, because the journal is damaged. `None` if
+    /// no damage was found at startup.
     outdated: Option<BTreeSet<LogKey>>,
 }
 
@@ -138,17 +150,21 @@ struct JournalState {
     format: FileFormat,
     file: Arc<dyn File>,
     len: u64,
-    /// The rewritten file that will replace `file`. Until the replacement is complete, new records are written to both files.
+    /// The rewritten file that will replace `file`. Until the replacement is complete, new records
+    /// are written to both files.
     successor: Option<ReplacementFile>,
-    /// Buffers the records that are appended while the journal is being rewritten. The rewrite then adds them to the new file.
+    /// Buffers the records that are appended while the journal is being rewritten. The rewrite then
+    /// adds them to the new file.
     records_during_rewrite: Option<Vec<u8>>,
     logs: BTreeMap<LogKey, LogState>,
-    /// The approximate size that the journal would have after a rewrite, which keeps only one record per log.
+    /// The approximate size that the journal would have after a rewrite, which keeps only one
+    /// record per log.
     live_bytes: u64,
     appended: u64,
     synced: u64,
-    /// The sequence number of the last `Entry::Removed` record. When an existing file is opened, this starts at 1 while `synced` starts
-    /// at 0. That makes `sync_removals` sync the file, in which the previous process may have left unsynced removals.
+    /// The sequence number of the last `Entry::Removed` record. When an existing file is opened,
+    /// this starts at 1 while `synced` starts at 0. That makes `sync_removals` sync the file, in
+    /// which the previous process may have left unsynced removals.
     last_removal: u64,
 }
 
@@ -157,16 +173,18 @@ struct ReplacementFile {
     format: FileFormat,
     file: Arc<dyn File>,
     len: u64,
-    /// The records up to this sequence number are known to be synced in this file. It is set once, when the rewrite of the journal syncs
-    /// the file. Later syncs do not update it.
+    /// The records up to this sequence number are known to be synced in this file. It is set once,
+    /// when the rewrite of the journal syncs the file. Later syncs do not update it.
     synced: u64,
 }
 
 impl Journal {
-    /// Whether `dir` has a journal that [`Journal::open`] would read. A file without a complete, valid header does not count.
+    /// Whether `dir` has a journal that [`Journal::open`] would read. A file without a complete,
+    /// valid header does not count.
     ///
     /// # Errors
-    /// [`JournalError`] if the file cannot be read, or has a newer format than this release supports.
+    /// [`JournalError`] if the file cannot be read, or has a newer format than this release
+    /// supports.
     pub fn is_there(fs: &dyn Fs, dir: &Path) -> Result<bool, JournalError> {
         let path = dir.join(FILE_NAME);
         let mut head = [0; format::HEADER_BYTES];
@@ -180,7 +198,8 @@ impl Journal {
                 Err(error @ DecodeError::Newer { .. }) => {
                     Err(JournalError::from_header_error(path, error))
                 }
-                // An invalid header is not an error here, because startup can recover from a damaged journal.
+                // An invalid header is not an error here, because startup can recover from a
+                // damaged journal.
                 Err(DecodeError::NotAJournal) => Ok(false),
             },
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -188,10 +207,12 @@ impl Journal {
         }
     }
 
-    /// Opens the journal of `dir`, and removes an incomplete write from its end. Creates an empty journal if `dir` has none.
+    /// Opens the journal of `dir`, and removes an incomplete write from its end. Creates an empty
+    /// journal if `dir` has none.
     ///
     /// # Errors
-    /// [`JournalError`] if the header is invalid or has a newer format, or if a file system call fails.
+    /// [`JournalError`] if the header is invalid or has a newer format, or if a file system call
+    /// fails.
     pub fn open(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Self, JournalError> {
         let journal = Self::open_without_repair(fs, dir, None)?;
         let mut head = [0; format::HEADER_BYTES];
@@ -206,8 +227,8 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Opens the journal of `dir` without repairing it. Creates an empty journal if `dir` has none. `stop` holds the contents of the clean
-    /// shutdown marker, if that file exists.
+    /// Opens the journal of `dir` without repairing it. Creates an empty journal if `dir` has none.
+    /// `stop` holds the contents of the clean shutdown marker, if that file exists.
     pub(crate) fn open_without_repair(
         fs: &Arc<dyn Fs>,
         dir: &Path,
@@ -219,7 +240,8 @@ impl Journal {
             source,
         };
         let file = match fs.open(&path, OpenMode::Existing) {
-            // Use the file only if it has a complete header. A shorter file holds no records, and is replaced below.
+            // Use the file only if it has a complete header. A shorter file holds no records, and
+            // is replaced below.
             Ok(file) if file.stat().map_err(io)?.len >= format::HEADER_BYTES as u64 => file,
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
             _ => {
@@ -255,8 +277,9 @@ impl Journal {
         Ok(torn > 0)
     }
 
-    /// The logs whose latest journal record may have been lost to damage, or `None` if startup found the journal undamaged.
-    /// A log is not in the set if none of its journal records survived.
+    /// The logs whose latest journal record may have been lost to damage, or `None` if startup
+    /// found the journal undamaged. A log is not in the set if none of its journal records
+    /// survived.
     pub(crate) fn possibly_outdated_logs(&self) -> Option<&BTreeSet<LogKey>> {
         self.outdated.as_ref()
     }
@@ -291,7 +314,8 @@ impl Journal {
         logs: BTreeMap<LogKey, LogState>,
         existed_at_start: bool,
     ) -> Self {
-        // If the previous process was killed, its last records may be only in the page cache. So treat an existing journal as unsynced.
+        // If the previous process was killed, its last records may be only in the page cache. So
+        // treat an existing journal as unsynced.
         let inherited = u64::from(existed_at_start);
         let inner = JournalState {
             format,
@@ -315,7 +339,8 @@ impl Journal {
         }
     }
 
-    /// Whether a journal existed at startup and had no damage. Such a journal lists every existing log that has completed a flush.
+    /// Whether a journal existed at startup and had no damage. Such a journal lists every existing
+    /// log that has completed a flush.
     pub(crate) fn was_intact_at_start(&self) -> bool {
         self.existed_at_start && self.outdated.is_none()
     }
@@ -349,10 +374,12 @@ impl Journal {
         self.len() == 0
     }
 
-    /// Appends a record with the state of a log, without syncing it. Returns the record's number, for use with [`Journal::is_synced`].
+    /// Appends a record with the state of a log, without syncing it. Returns the record's number,
+    /// for use with [`Journal::is_synced`].
     ///
     /// # Errors
-    /// The record cannot be encoded or written. [`Journal::state`] then still returns the old state.
+    /// The record cannot be encoded or written. [`Journal::state`] then still returns the old
+    /// state.
     pub fn put(&self, key: LogKey, state: LogState) -> io::Result<u64> {
         self.append(Entry::Put(key, state))
     }
@@ -368,7 +395,8 @@ impl Journal {
     fn append(&self, entry: Entry) -> io::Result<u64> {
         let record = entry.encode()?;
         let mut inner = self.lock();
-        // If this write fails halfway, `len` does not advance, so the next record overwrites the partial record.
+        // If this write fails halfway, `len` does not advance, so the next record overwrites the
+        // partial record.
         write_all_at(&*inner.file, &record, inner.len)?;
         if let Some(successor) = &mut inner.successor {
             write_all_at(&*successor.file, &record, successor.len)?;
@@ -393,7 +421,8 @@ impl Journal {
         Ok(inner.appended)
     }
 
-    /// Makes earlier calls of `remove` durable, so that a power failure cannot bring a removed log back. Syncs only if needed.
+    /// Makes earlier calls of `remove` durable, so that a power failure cannot bring a removed log
+    /// back. Syncs only if needed.
     ///
     /// # Errors
     /// Returns the errors of [`Journal::sync`].
@@ -405,12 +434,14 @@ impl Journal {
         self.sync()
     }
 
-    /// The sequence number of the last appended record. If two calls return the same number, no recorded state has changed in between.
+    /// The sequence number of the last appended record. If two calls return the same number, no
+    /// recorded state has changed in between.
     pub(crate) fn last_record_number(&self) -> u64 {
         self.lock().appended
     }
 
-    /// Whether a record is on stable storage. `number` is the sequence number that `put` or `remove` returned for the record.
+    /// Whether a record is on stable storage. `number` is the sequence number that `put` or
+    /// `remove` returned for the record.
     pub fn is_synced(&self, number: u64) -> bool {
         self.lock().synced >= number
     }
@@ -418,7 +449,8 @@ impl Journal {
     /// Syncs all records that were appended so far. Does nothing if they are already synced.
     ///
     /// # Errors
-    /// This sync or an earlier sync failed. The caller must take the data directory offline (invariant S7).
+    /// This sync or an earlier sync failed. The caller must take the data directory offline
+    /// (invariant S7).
     pub fn sync(&self) -> io::Result<()> {
         let mut has_failed = self.has_sync_failed.lock();
         if *has_failed {
@@ -437,7 +469,8 @@ impl Journal {
             let successor = successor.map(|successor| Arc::clone(&successor.file));
             (Arc::clone(&inner.file), successor, inner.appended)
         };
-        // Sync without holding the `inner` lock. Otherwise a data core that calls `put` would have to wait for the disk.
+        // Sync without holding the `inner` lock. Otherwise a data core that calls `put` would have
+        // to wait for the disk.
         file.sync()?;
         successor.map_or(Ok(()), |successor| successor.sync())?;
         let mut inner = self.lock();
@@ -445,7 +478,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether [`Journal::compact`] should run: either the journal is large and mostly obsolete, or an earlier rewrite is unfinished.
+    /// Whether [`Journal::compact`] should run: either the journal is large and mostly obsolete, or
+    /// an earlier rewrite is unfinished.
     pub fn is_compaction_due(&self) -> bool {
         let inner = self.lock();
         let live = inner.live_bytes;
@@ -453,33 +487,37 @@ impl Journal {
             || inner.len > COMPACTION_THRESHOLD_BYTES.max(COMPACTION_THRESHOLD_RATIO * live)
     }
 
-    /// Replaces the journal with a new file that has only the current record of each log. After startup, only the I/O thread may call this.
+    /// Replaces the journal with a new file that has only the current record of each log. After
+    /// startup, only the I/O thread may call this.
     ///
-    /// A crash always leaves a complete journal. From the moment the new file is complete until its rename is durable, new records are
-    /// written to both files.
+    /// A crash always leaves a complete journal. From the moment the new file is complete until its
+    /// rename is durable, new records are written to both files.
     ///
     /// # Errors
-    /// A file system call failed. After a temporary error no record is lost, and the next call completes the rewrite.
+    /// A file system call failed. After a temporary error no record is lost, and the next call
+    /// completes the rewrite.
     pub(crate) fn compact(&self) -> Result<(), Fault> {
         let format = self.lock().format;
         self.rewrite(format)
     }
 
-    /// Whether the directory may have a write-ahead log. The journal signals this with a format version that older releases refuse, because
-    /// they cannot replay such a log. While the journal is being rewritten, returns true if the old or the new file has that version.
+    /// Whether the directory may have a write-ahead log. The journal signals this with a format
+    /// version that older releases refuse, because they cannot replay such a log. While the journal
+    /// is being rewritten, returns true if the old or the new file has that version.
     pub(crate) fn write_ahead_may_exist(&self) -> bool {
         !self.has_format(FORMAT_WITHOUT_WRITE_AHEAD)
     }
 
-    /// Durably records whether a write-ahead log may exist. The flag is stored as the journal's format version, so a change rewrites the
-    /// journal. Must not run concurrently with `compact`.
+    /// Durably records whether a write-ahead log may exist. The flag is stored as the journal's
+    /// format version, so a change rewrites the journal. Must not run concurrently with `compact`.
     pub(crate) fn set_write_ahead_may_exist(&self, may_exist: bool) -> Result<(), Fault> {
         let format = if may_exist {
             FORMAT_WITH_WRITE_AHEAD
         } else {
             FORMAT_WITHOUT_WRITE_AHEAD
         };
-        // The loop can run twice: if an earlier rewrite is unfinished, the first call finishes that rewrite and ignores `format`.
+        // The loop can run twice: if an earlier rewrite is unfinished, the first call finishes that
+        // rewrite and ignores `format`.
         while !self.has_format(format) {
             self.rewrite(format)?;
         }
@@ -518,7 +556,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes the current state of all logs to a temporary file, and syncs it. From then on, `append` writes to that file too.
+    /// Writes the current state of all logs to a temporary file, and syncs it. From then on,
+    /// `append` writes to that file too.
     fn write_replacement_file(&self, aside: &Path, format: FileFormat) -> Result<(), Fault> {
         let mut bytes = format.header().to_vec();
         {

@@ -1,4 +1,5 @@
-//! The storage engine: partition logs and the data directories that hold them. It does not depend on the broker or the quorum.
+//! The storage engine: partition logs and the data directories that hold them. It does not depend
+//! on the broker or the quorum.
 //!
 //! This crate's public items are meant only for ottla's other crates and its tests.
 

@@ -1,19 +1,23 @@
-//! The log of one partition. It has a single writer, and any number of readers, which never wait for the writer.
+//! The log of one partition. It has a single writer, and any number of readers, which never wait
+//! for the writer.
 //!
-//! The writer, `PartitionLog`, runs on its caller's thread and writes only to the page cache. It queues slow work such as syncs, renames
-//! and removals for the directory's I/O thread, which reports back with a [`LogEvent`](crate::LogEvent). After changing the log, the writer
-//! atomically publishes an immutable snapshot, a [`LogView`], for the readers.
+//! The writer, `PartitionLog`, runs on its caller's thread and writes only to the page cache. It
+//! queues slow work such as syncs, renames and removals for the directory's I/O thread, which
+//! reports back with a [`LogEvent`](crate::LogEvent). After changing the log, the writer atomically
+//! publishes an immutable snapshot, a [`LogView`], for the readers.
 //!
-//! An append has three steps. `prepare` checks a batch and assigns its offsets. `write` puts a group of prepared batches into the page
-//! cache with one call. `commit` makes them part of the log. If the write fails, the whole group fails and the file is truncated to its old
-//! size. If that truncation fails too, the log accepts no more appends.
+//! An append has three steps. `prepare` checks a batch and assigns its offsets. `write` puts a
+//! group of prepared batches into the page cache with one call. `commit` makes them part of the
+//! log. If the write fails, the whole group fails and the file is truncated to its old size. If
+//! that truncation fails too, the log accepts no more appends.
 //!
 //! - Invariant S1: `log_start <= log_end`, and `flushed_end <= log_end`.
-//! - Invariant S2: a leader assigns offsets without gaps, and a follower accepts only increasing offsets. Invariant S3: leader epochs never
-//!   decrease.
-//! - Invariant S5: nothing below the log end changes, except by truncation, repair and compaction. Compaction removes only obsolete
-//!   records. Bytes that a reader may be using are never overwritten, because a truncated log continues in a new file, and compaction
-//!   writes new files too.
+//! - Invariant S2: a leader assigns offsets without gaps, and a follower accepts only increasing
+//!   offsets. Invariant S3: leader epochs never decrease.
+//! - Invariant S5: nothing below the log end changes, except by truncation, repair and compaction.
+//!   Compaction removes only obsolete records. Bytes that a reader may be using are never
+//!   overwritten, because a truncated log continues in a new file, and compaction writes new files
+//!   too.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -81,14 +85,16 @@ pub struct PartitionLog {
     producers: ProducerStates,
     snapshots: SnapshotTracker,
     transactions: Transactions,
-    /// The first offset of the oldest open transaction, as last reported to the data directory. Used to skip duplicate reports.
+    /// The first offset of the oldest open transaction, as last reported to the data directory.
+    /// Used to skip duplicate reports.
     reported_transaction_offset: Option<Offset>,
     phase: WriterPhase,
     unflushed: UnflushedCounts,
     start_sync: StartSync,
 }
 
-/// The log's start and end offsets, and the number of truncations (`generation`) and writes since the log was opened.
+/// The log's start and end offsets, and the number of truncations (`generation`) and writes since
+/// the log was opened.
 #[derive(Clone, Copy, Debug)]
 struct OffsetsAndCounters {
     log_start: Offset,
@@ -104,8 +110,8 @@ pub(crate) struct ActiveSegmentState {
     pub(crate) index: SegmentIndex,
     /// The highest timestamp of the segment's first batch that has timestamps.
     pub(crate) first_timestamp: Option<WallMillis>,
-    /// When the segment was created, for time-based rolling. For a segment loaded from disk, this is the earlier of its first
-    /// timestamp and the time of loading.
+    /// When the segment was created, for time-based rolling. For a segment loaded from disk, this
+    /// is the earlier of its first timestamp and the time of loading.
     pub(crate) created: Option<WallMillis>,
     pub(crate) tail: Option<Tail>,
     pub(crate) written: RecentWrites,
@@ -115,7 +121,8 @@ pub(crate) struct ActiveSegmentState {
 #[derive(Debug)]
 enum WriterPhase {
     Ready,
-    /// Appends must wait, because the I/O thread is still changing the log's files after a truncation.
+    /// Appends must wait, because the I/O thread is still changing the log's files after a
+    /// truncation.
     Truncating(Arc<TruncationResultSlot>),
     /// A failed write could not be undone, so the end of the file is unknown.
     Failed,
@@ -142,7 +149,8 @@ pub(crate) struct LoadedLog {
     /// The offset from which batches were replayed to rebuild `producers`.
     pub(crate) replayed_from: Offset,
     pub(crate) transactions: Transactions,
-    /// The names of the log's `.aside` files. These files keep damaged or truncated records so that an operator can inspect them.
+    /// The names of the log's `.aside` files. These files keep damaged or truncated records so that
+    /// an operator can inspect them.
     pub(crate) set_aside: Vec<String>,
 }
 
@@ -267,23 +275,28 @@ impl PartitionLog {
         &self.producers
     }
 
-    /// Removes producers that have been idle for longer than the configured expiry and have no open transaction. Returns how many.
+    /// Removes producers that have been idle for longer than the configured expiry and have no open
+    /// transaction. Returns how many.
     ///
-    /// One call does a limited amount of work. Repeat the call as long as [`Self::producer_expiry_due`] returns a time in the past.
+    /// One call does a limited amount of work. Repeat the call as long as
+    /// [`Self::producer_expiry_due`] returns a time in the past.
     pub fn expire_producers(&mut self, now: WallMillis) -> usize {
         let expiration = self.config.producers.expiry;
         self.snapshots.expire_idle_producers(now, expiration);
         self.producers.remove_some_expired(now, expiration)
     }
 
-    /// The failure that took the log's data directory offline, or `None` while the directory is online.
+    /// The failure that took the log's data directory offline, or `None` while the directory is
+    /// online.
     pub fn directory_failure(&self) -> Option<Arc<DirectoryFailure>> {
         self.shared.directory.failure()
     }
 
-    /// Records the high watermark, clamped to the log's start and end. Neither the last stable offset nor compaction advances beyond it.
+    /// Records the high watermark, clamped to the log's start and end. Neither the last stable
+    /// offset nor compaction advances beyond it.
     ///
-    /// This call does no I/O. The value reaches the disk with the log's next record in the partition journal.
+    /// This call does no I/O. The value reaches the disk with the log's next record in the
+    /// partition journal.
     pub fn note_high_watermark(&mut self, high_watermark: Offset) {
         let bounded = high_watermark.clamp(self.bounds.log_start, self.bounds.log_end);
         if self
@@ -314,14 +327,16 @@ impl PartitionLog {
             .set_cleanup_delay_reason(CleanupDelayKind::Transaction, holdup);
     }
 
-    /// Requests a flush of all records appended so far. [`LogEvent::Flushed`](crate::LogEvent) reports its completion.
+    /// Requests a flush of all records appended so far. [`LogEvent::Flushed`](crate::LogEvent)
+    /// reports its completion.
     pub fn request_flush(&mut self) {
         self.unflushed = UnflushedCounts::default();
         self.shared.request_flush();
     }
 
-    /// Records that `epoch` starts at the log end, unless it is the latest epoch already. A new leader calls this. No sync is needed: if a
-    /// batch of the epoch survives a crash, recovery restores the epoch from that batch.
+    /// Records that `epoch` starts at the log end, unless it is the latest epoch already. A new
+    /// leader calls this. No sync is needed: if a batch of the epoch survives a crash, recovery
+    /// restores the epoch from that batch.
     ///
     /// Returns false and changes nothing if the log already has a later epoch (invariant S3).
     pub fn assign_epoch(&mut self, epoch: LeaderEpoch) -> bool {
@@ -338,7 +353,8 @@ impl PartitionLog {
     }
 
     fn record_epoch_start(&mut self, epoch: LeaderEpoch, start: Offset) {
-        // The readers' views share the epoch cache, so `make_mut` copies the cache. Avoid that copy if the epoch is unchanged.
+        // The readers' views share the epoch cache, so `make_mut` copies the cache. Avoid that copy
+        // if the epoch is unchanged.
         if self
             .epochs
             .latest()
@@ -356,7 +372,8 @@ impl PartitionLog {
         }
     }
 
-    /// The last segment, which receives the appends. Always `Some`, because a log has at least one segment.
+    /// The last segment, which receives the appends. Always `Some`, because a log has at least one
+    /// segment.
     fn active_segment(&self) -> Option<&Arc<Segment>> {
         self.segments.last()
     }
@@ -378,7 +395,8 @@ impl PartitionLog {
         self.shared.view.store(Arc::new(self.build_view()));
     }
 
-    /// Whether the log accepts appends. If a truncation has just finished, this first installs the rebuilt producer state.
+    /// Whether the log accepts appends. If a truncation has just finished, this first installs the
+    /// rebuilt producer state.
     pub fn is_ready(&mut self) -> bool {
         if let WriterPhase::Truncating(slot) = &self.phase
             && slot.is_done.load(Ordering::Acquire)

@@ -1,14 +1,18 @@
 //! A data directory, which creates, opens, closes, recovers and removes partition logs.
 //!
-//! All logs of a directory share one I/O thread and one partition journal, the file that records each log's offsets. They also go offline
-//! together. Most requests are queued for the I/O thread, which answers through a callback.
+//! All logs of a directory share one I/O thread and one partition journal, the file that records
+//! each log's offsets. They also go offline together. Most requests are queued for the I/O thread,
+//! which answers through a callback.
 //!
-//! - Startup refuses a directory that another process uses, that belongs to another cluster or node, or that has a newer format. It does so
-//!   before it changes anything.
-//! - Startup reads the journal and opens no log, so a clean directory of any size starts at once. After an unclean stop, startup replays
-//!   the write-ahead log. Recovery then scans the logs that the journal marks as dirty. A dirty log cannot be opened before its scan.
-//! - A log whose subdirectory is missing does not start over at offset 0. It keeps its offsets, and its records are marked as lost.
-//! - A clean stop durably writes a clean-shutdown file as its last step. Startup durably removes that file before it serves anything.
+//! - Startup refuses a directory that another process uses, that belongs to another cluster or
+//!   node, or that has a newer format. It does so before it changes anything.
+//! - Startup reads the journal and opens no log, so a clean directory of any size starts at once.
+//!   After an unclean stop, startup replays the write-ahead log. Recovery then scans the logs that
+//!   the journal marks as dirty. A dirty log cannot be opened before its scan.
+//! - A log whose subdirectory is missing does not start over at offset 0. It keeps its offsets, and
+//!   its records are marked as lost.
+//! - A clean stop durably writes a clean-shutdown file as its last step. Startup durably removes
+//!   that file before it serves anything.
 //! - Invariant S7: a failed sync takes the directory offline until a restart.
 //!
 //! The files of a directory are described in docs/formats/log-directory.md.
@@ -67,7 +71,8 @@ pub use start::StartError;
 pub use stop::{CloseError, StopError};
 pub use stopped::{StoppedDir, StoredLog};
 
-/// A callback that receives the result of a request. It is called at most once, normally on the I/O thread.
+/// A callback that receives the result of a request. It is called at most once, normally on the I/O
+/// thread.
 pub type Done<T> = Box<dyn FnOnce(T) + Send>;
 
 /// The options for starting a data directory.
@@ -92,23 +97,28 @@ pub struct LogDirOptions {
 /// The resource limits and intervals of a data directory.
 #[derive(Clone, Debug)]
 pub struct Tuning {
-    /// `num.recovery.threads.per.data.dir`. With 0, the directory starts neither recovery threads nor an I/O thread, and its owner must
-    /// call [`LogDir::run_pending`].
+    /// `num.recovery.threads.per.data.dir`. With 0, the directory starts neither recovery threads
+    /// nor an I/O thread, and its owner must call [`LogDir::run_pending`].
     pub threads: usize,
     /// The size of the reserve file that is deleted when the disk becomes full.
     pub ballast_bytes: u64,
-    /// The queue length at which the I/O thread refuses further requests. Internal jobs and removals bypass this limit.
+    /// The queue length at which the I/O thread refuses further requests. Internal jobs and
+    /// removals bypass this limit.
     pub queue_capacity: usize,
     /// How often the directory writes its Kafka-compatible offset checkpoint files.
     pub checkpoint_every: Duration,
-    /// The limit on open segment files. Reads may exceed it. Idle files are closed once two thirds of the limit are in use.
+    /// The limit on open segment files. Reads may exceed it. Idle files are closed once two thirds
+    /// of the limit are in use.
     ///
-    /// The default is three quarters of the process's descriptor limit. [`LogDir::segment_files`] can change the limit at run time.
+    /// The default is three quarters of the process's descriptor limit. [`LogDir::segment_files`]
+    /// can change the limit at run time.
     pub open_files: usize,
-    /// If the directory has at least this many logs, closing or recovering a small log may skip writing its index and producer snapshot.
-    /// Rereading a small log at the next open takes less time than syncing its index and snapshot files.
+    /// If the directory has at least this many logs, closing or recovering a small log may skip
+    /// writing its index and producer snapshot. Rereading a small log at the next open takes less
+    /// time than syncing its index and snapshot files.
     pub crowded_from: usize,
-    /// The size limit of one file of the write-ahead log. At most two such files exist. The default of 32 MiB is also the maximum.
+    /// The size limit of one file of the write-ahead log. At most two such files exist. The default
+    /// of 32 MiB is also the maximum.
     pub write_ahead_file_bytes: u64,
 }
 
@@ -182,23 +192,26 @@ pub struct LogDir {
 struct Catalog {
     /// The status of each log. A log without an entry is closed.
     statuses: Mutex<BTreeMap<LogKey, LogStatus>>,
-    /// The logs whose status is [`LogStatus::Unrecovered`], kept separately so that health probes need not scan `statuses`.
-    /// The set changes only while `statuses` is locked.
+    /// The logs whose status is [`LogStatus::Unrecovered`], kept separately so that health probes
+    /// need not scan `statuses`. The set changes only while `statuses` is locked.
     unrecovered: Mutex<BTreeSet<LogKey>>,
-    /// The closed logs that a job is currently scanning or removing. The job has exclusive access to the log's files.
+    /// The closed logs that a job is currently scanning or removing. The job has exclusive access
+    /// to the log's files.
     claimed: Mutex<BTreeSet<LogKey>>,
     /// The logs whose removal is in progress.
     being_removed: Mutex<BTreeSet<LogKey>>,
     /// The result of the last retention check of each closed log.
     retention_check: Mutex<BTreeMap<LogKey, retain::RetentionCheckResult>>,
 
-    /// The logs in which recovery has rebuilt a possibly damaged segment or its indexes since startup.
+    /// The logs in which recovery has rebuilt a possibly damaged segment or its indexes since
+    /// startup.
     salvaged: Mutex<BTreeSet<LogKey>>,
     /// The logs that may have lost their last records, according to their recovery scan.
     uncertain_ends: Mutex<BTreeMap<LogKey, recover::LogEndInDoubt>>,
 }
 
-/// A guard that gives one job exclusive access to the files of a closed log, until the guard is dropped.
+/// A guard that gives one job exclusive access to the files of a closed log, until the guard is
+/// dropped.
 struct LogFilesGuard {
     catalog: Arc<Catalog>,
     key: LogKey,
@@ -262,11 +275,13 @@ impl Catalog {
         self.retention_check.lock().insert(key, check);
     }
 
-    /// Takes exclusive access to a closed log's files, for a recovery scan or a removal. Returns `None` if another job has that access.
+    /// Takes exclusive access to a closed log's files, for a recovery scan or a removal. Returns
+    /// `None` if another job has that access.
     fn try_lock_log_files(self: &Arc<Self>, key: LogKey) -> Option<LogFilesGuard> {
         let catalog = Arc::clone(self);
         let is_free = self.lock_logs_in_exclusive_use().insert(key);
-        // Construct the guard only on success. If another job holds the lock, dropping a guard here would release that job's lock.
+        // Construct the guard only on success. If another job holds the lock, dropping a guard here
+        // would release that job's lock.
         is_free.then(|| LogFilesGuard { catalog, key })
     }
 
@@ -295,13 +310,15 @@ impl LogDir {
         SegmentFiles(Arc::clone(&self.directory.open_files))
     }
 
-    /// The broker epoch that the last shutdown recorded, if that shutdown was clean.
-    /// Returns `None` if records may have been lost, for example because the journal is damaged or a log's subdirectory is missing.
+    /// The broker epoch that the last shutdown recorded, if that shutdown was clean. Returns `None`
+    /// if records may have been lost, for example because the journal is damaged or a log's
+    /// subdirectory is missing.
     pub fn clean_broker_epoch(&self) -> Option<i64> {
         self.clean_epoch
     }
 
-    /// The state of every log as recorded in the partition journal. The recorded state of an open or unrecovered log may be out of date.
+    /// The state of every log as recorded in the partition journal. The recorded state of an open
+    /// or unrecovered log may be out of date.
     pub fn logs(&self) -> Vec<(LogKey, LogState)> {
         self.directory.journal.logs()
     }
@@ -311,12 +328,14 @@ impl LogDir {
         self.directory.journal.len()
     }
 
-    /// The state of the log `key` as recorded in the partition journal, or `None` if the journal does not list the log.
+    /// The state of the log `key` as recorded in the partition journal, or `None` if the journal
+    /// does not list the log.
     pub fn log(&self, key: LogKey) -> Option<LogState> {
         self.directory.journal.state(key)
     }
 
-    /// The total size of a log's `.log` files, found without opening the log. An unreadable file counts as 0 bytes.
+    /// The total size of a log's `.log` files, found without opening the log. An unreadable file
+    /// counts as 0 bytes.
     pub fn size_on_disk(&self, key: LogKey) -> u64 {
         let (Some(state), fs) = (self.log(key), &self.directory.fs) else {
             return 0;
@@ -341,7 +360,8 @@ impl LogDir {
             .sum()
     }
 
-    /// Whether a log is closed, open, waiting for recovery or offline. An unknown log counts as closed.
+    /// Whether a log is closed, open, waiting for recovery or offline. An unknown log counts as
+    /// closed.
     pub fn status(&self, key: LogKey) -> LogStatus {
         self.catalog.status(key)
     }
@@ -352,46 +372,52 @@ impl LogDir {
             || self.directory.doubts.contains(key)
     }
 
-    /// The logs that may have lost synced records at their end, and whose replicas have not been in sync since.
+    /// The logs that may have lost synced records at their end, and whose replicas have not been in
+    /// sync since.
     pub fn logs_in_doubt(&self) -> Vec<LogKey> {
         self.directory.doubts.all()
     }
 
-    /// Clears the mark that a log may have lost synced records. Call this when its replica is in sync again.
+    /// Clears the mark that a log may have lost synced records. Call this when its replica is in
+    /// sync again.
     pub fn end_doubt(&self, key: LogKey) {
         if self.directory.doubts.unmark_log(key) {
             self.queue_doubts_write(LogsInDoubt::save);
         }
     }
 
-    /// Starts to record on disk which logs may have lost synced records. The recording stays enabled after a restart.
+    /// Starts to record on disk which logs may have lost synced records. The recording stays
+    /// enabled after a restart.
     pub fn store_doubts(&self) {
         self.queue_doubts_write(LogsInDoubt::start_persisting);
     }
 
-    /// Enables or disables two optimizations of a segment roll, which need feature level 21. A roll may then skip a large producer
-    /// snapshot, and may append to the log's `checksums` file instead of rewriting it.
+    /// Enables or disables two optimizations of a segment roll, which need feature level 21. A roll
+    /// may then skip a large producer snapshot, and may append to the log's `checksums` file
+    /// instead of rewriting it.
     pub fn allow_cheap_rolls(&self, is_allowed: bool) {
         self.directory
             .roll_write_policy
             .set_may_skip_full_writes(is_allowed);
     }
 
-    /// Sets whether small flushes may use the directory's write-ahead log, which needs feature level 23.
-    /// Disabling the write-ahead log syncs the segments that rely on it, and then removes its files.
+    /// Sets whether small flushes may use the directory's write-ahead log, which needs feature
+    /// level 23. Disabling the write-ahead log syncs the segments that rely on it, and then removes
+    /// its files.
     pub fn allow_write_ahead_log(&self, is_allowed: bool) {
         write_ahead::set_enabled(&self.directory, is_allowed);
     }
 
-    /// Whether the write-ahead log is enabled or its removal is unfinished. While this is true, an older release without write-ahead log
-    /// support cannot use the directory.
+    /// Whether the write-ahead log is enabled or its removal is unfinished. While this is true, an
+    /// older release without write-ahead log support cannot use the directory.
     pub fn uses_write_ahead_log(&self) -> bool {
         self.directory.write_ahead.is_allowed() || self.directory.journal.write_ahead_may_exist()
     }
 
-    /// Lets a segment roll take the shortcuts of `allow_cheap_rolls` even for small files. The shortcuts are appending to the checksum
-    /// file instead of rewriting it, and skipping the producer snapshot. Without this, simulations would not exercise them, because
-    /// simulated logs have few segments and producers.
+    /// Lets a segment roll take the shortcuts of `allow_cheap_rolls` even for small files. The
+    /// shortcuts are appending to the checksum file instead of rewriting it, and skipping the
+    /// producer snapshot. Without this, simulations would not exercise them, because simulated logs
+    /// have few segments and producers.
     #[doc(hidden)]
     pub fn treat_files_as_large(&self) {
         self.directory
@@ -411,14 +437,14 @@ impl LogDir {
             }));
     }
 
-    /// The logs that recovery has *salvaged* since startup. In each of them, it has rebuilt a possibly damaged segment, or that segment's
-    /// indexes.
+    /// The logs that recovery has *salvaged* since startup. In each of them, it has rebuilt a
+    /// possibly damaged segment, or that segment's indexes.
     pub fn salvaged(&self) -> Vec<LogKey> {
         self.catalog.lock_salvaged_logs().iter().copied().collect()
     }
 
-    /// Whether recovery has rebuilt a possibly damaged segment of the log, or the segment's indexes, since startup.
-    /// `LogView::holes` shows whether records were lost.
+    /// Whether recovery has rebuilt a possibly damaged segment of the log, or the segment's
+    /// indexes, since startup. `LogView::holes` shows whether records were lost.
     pub fn was_salvaged(&self, key: LogKey) -> bool {
         self.catalog.lock_salvaged_logs().contains(&key)
     }
@@ -445,8 +471,8 @@ impl LogDir {
         self.directory.oldest_pending_fs_call_age()
     }
 
-    /// Takes the directory offline because a file system call has been blocked for `age`. The directory stays offline even if the call
-    /// returns later (invariant S7).
+    /// Takes the directory offline because a file system call has been blocked for `age`. The
+    /// directory stays offline even if the call returns later (invariant S7).
     pub fn give_up(&self, age: Duration) {
         let text = format!(
             "the disk hangs: a file system call has not returned for {} ms",
@@ -474,7 +500,8 @@ impl LogDir {
         self.directory.fs.space(&self.directory.path)
     }
 
-    /// Like `space`, but the total excludes the blocks that are reserved for privileged processes, as in the `Use%` column of `df`.
+    /// Like `space`, but the total excludes the blocks that are reserved for privileged processes,
+    /// as in the `Use%` column of `df`.
     ///
     /// # Errors
     /// The file system failed.
@@ -487,13 +514,15 @@ impl LogDir {
         })
     }
 
-    /// Returns how many more bytes must become free so that `percent` of the disk is free and the directory accepts writes.
-    /// The result is 0 if `percent` is 0, or if the free space cannot be read.
+    /// Returns how many more bytes must become free so that `percent` of the disk is free and the
+    /// directory accepts writes. The result is 0 if `percent` is 0, or if the free space cannot be
+    /// read.
     pub fn bytes_to_free(&self, percent: u64) -> u64 {
         let space = self.usable_space().ok().filter(|_| percent > 0);
         space.map_or(0, |space| {
-            // If the disk is full, free at least enough space for writes to resume. `percent` alone may ask for too little: a full
-            // directory deletes its reserve file, and on a small disk that can meet `percent` while writes are still refused.
+            // If the disk is full, free at least enough space for writes to resume. `percent` alone
+            // may ask for too little: a full directory deletes its reserve file, and on a small
+            // disk that can meet `percent` while writes are still refused.
             let to_heal = if self.is_disk_full() {
                 crate::directory::ballast::free_bytes_needed_to_resume_writes(
                     self.directory.ballast_bytes,
@@ -507,7 +536,8 @@ impl LogDir {
         })
     }
 
-    /// The conditions that currently delay retention or compaction in this directory, each with its log.
+    /// The conditions that currently delay retention or compaction in this directory, each with its
+    /// log.
     pub fn holdups(&self) -> Vec<(LogKey, Holdup)> {
         self.directory.cleanup_delays.all()
     }
@@ -522,14 +552,17 @@ impl LogDir {
         self.directory.queue.try_push(job)
     }
 
-    /// Closes the job queue, and waits for the directory's threads to finish their queued work and exit.
+    /// Closes the job queue, and waits for the directory's threads to finish their queued work and
+    /// exit.
     fn join_threads(&self) {
         self.directory.queue.close();
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
-            // Skip the current thread, which cannot join itself. This case arises when a callback on the I/O thread drops the `LogDir`.
+            // Skip the current thread, which cannot join itself. This case arises when a callback
+            // on the I/O thread drops the `LogDir`.
             if thread.thread().id() != std::thread::current().id() {
-                // Ignore a panic of the thread. The panic was reported when it happened, and recovery handles the files as after a crash.
+                // Ignore a panic of the thread. The panic was reported when it happened, and
+                // recovery handles the files as after a crash.
                 let _ = thread.join();
             }
         }
@@ -540,7 +573,8 @@ impl LogDir {
         *self.lock.lock() = None;
     }
 
-    /// Runs the queued jobs and the due timers on the calling thread. Use this for a directory whose `Tuning::threads` is 0.
+    /// Runs the queued jobs and the due timers on the calling thread. Use this for a directory
+    /// whose `Tuning::threads` is 0.
     pub fn run_pending(&self) {
         worker::run_pending(&self.directory);
     }

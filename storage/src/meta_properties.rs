@@ -1,7 +1,8 @@
-//! The file `meta.properties`, which names the cluster and the node that a data directory belongs to.
+//! The file `meta.properties`, which names the cluster and the node that a data directory belongs
+//! to.
 //!
-//! It keeps a node from serving a disk of another cluster or node, or a disk in a newer format. Unknown keys are preserved, because an
-//! operator or another release may have added them.
+//! It keeps a node from serving a disk of another cluster or node, or a disk in a newer format.
+//! Unknown keys are preserved, because an operator or another release may have added them.
 
 pub(crate) mod guard;
 
@@ -71,7 +72,8 @@ impl MetaProperties {
         out
     }
 
-    /// Whether [`MetaProperties::encode`] wrote the file. In a file that Kafka wrote, the second line holds a date instead of the version.
+    /// Whether [`MetaProperties::encode`] wrote the file. In a file that Kafka wrote, the second
+    /// line holds a date instead of the version.
     pub fn is_of_ottla(bytes: &[u8]) -> bool {
         bytes.starts_with(b"#\nversion=")
     }

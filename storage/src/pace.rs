@@ -1,5 +1,5 @@
-//! Exponential back-off and a token bucket. Like [`crate::time`], this module is in the storage crate so that every component of the
-//! broker can use it. Pure: it uses no I/O and no clock.
+//! Exponential back-off and a token bucket. Like [`crate::time`], this module is in the storage
+//! crate so that every component of the broker can use it. Pure: it uses no I/O and no clock.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ impl Backoff {
         self.first.saturating_mul(factor).min(self.longest)
     }
 
-    /// Counts a failure, and returns how long to pause before the retry. The next pause is twice as long, up to the limit.
+    /// Counts a failure, and returns how long to pause before the retry. The next pause is twice as
+    /// long, up to the limit.
     pub fn fail(&mut self) -> Duration {
         let pause = self.pause();
         self.failures = self.failures.saturating_add(1);
@@ -47,10 +48,12 @@ impl Backoff {
     }
 }
 
-/// A token bucket whose balance can be negative (a debt). The caller first does its work and takes the tokens for that work.
-/// The caller then waits until new tokens have brought the balance back to zero.
+/// A token bucket whose balance can be negative (a debt). The caller first does its work and takes
+/// the tokens for that work. The caller then waits until new tokens have brought the balance back
+/// to zero.
 ///
-/// In all methods, `now` is the time on a monotonic clock. `rate` is the number of tokens added per second, and may change between calls.
+/// In all methods, `now` is the time on a monotonic clock. `rate` is the number of tokens added per
+/// second, and may change between calls.
 #[derive(Clone, Copy, Debug)]
 pub struct TokenBucket {
     tokens: f64,
@@ -60,8 +63,9 @@ pub struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// Creates a bucket with an initial balance of `tokens`. `take` limits the debt to `debt_max`. The balance is capped at `saved_max`
-    /// times the rate: with 2 s and a rate of 100 per second, the bucket holds at most 200 tokens.
+    /// Creates a bucket with an initial balance of `tokens`. `take` limits the debt to `debt_max`.
+    /// The balance is capped at `saved_max` times the rate: with 2 s and a rate of 100 per second,
+    /// the bucket holds at most 200 tokens.
     pub const fn new(now: Duration, tokens: f64, saved_max: Duration, debt_max: f64) -> Self {
         Self {
             tokens,
@@ -77,7 +81,8 @@ impl TokenBucket {
         (self.tokens + earned).min(self.saved_seconds * rate)
     }
 
-    /// Subtracts `tokens` from the balance. Returns how long the caller must wait until the balance is no longer negative.
+    /// Subtracts `tokens` from the balance. Returns how long the caller must wait until the balance
+    /// is no longer negative.
     pub fn take(&mut self, now: Duration, rate: f64, tokens: f64) -> Duration {
         self.tokens = (self.balance(now, rate) - tokens).max(-self.debt_max);
         self.updated = self.updated.max(now);

@@ -1,7 +1,8 @@
 //! The file `partition.metadata`, which holds the id of a log's topic.
 //!
-//! The id prevents a topic that is recreated under the same name from getting the old topic's records. The file is made durable before
-//! the log's first record is written, so even after a crash, a log with acknowledged records has its id.
+//! The id prevents a topic that is recreated under the same name from getting the old topic's
+//! records. The file is made durable before the log's first record is written, so even after a
+//! crash, a log with acknowledged records has its id.
 
 use crate::ids::LogId;
 
@@ -33,7 +34,8 @@ pub fn encode(id: LogId) -> String {
 /// Parses the contents of a `partition.metadata` file, and returns the topic id.
 ///
 /// # Errors
-/// See [`PartitionMetadataError`]. The caller must not conclude from an error that the log is empty.
+/// See [`PartitionMetadataError`]. The caller must not conclude from an error that the log is
+/// empty.
 pub fn decode(bytes: &[u8]) -> Result<LogId, PartitionMetadataError> {
     let malformed = PartitionMetadataError::Malformed;
     let text = std::str::from_utf8(bytes).map_err(|_| malformed)?;

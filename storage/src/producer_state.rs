@@ -1,14 +1,18 @@
-//! The state of a partition's idempotent producers, which lets the leader recognise retries instead of appending them again. Pure: it uses
-//! no I/O and no clock.
+//! The state of a partition's idempotent producers, which lets the leader recognise retries instead
+//! of appending them again. Pure: it uses no I/O and no clock.
 //!
-//! Until a producer's state expires, each (epoch, sequence) that the producer sends is appended at most once, and in sequence order.
+//! Until a producer's state expires, each (epoch, sequence) that the producer sends is appended at
+//! most once, and in sequence order.
 //!
-//! The leader writes several batches at a time. It records each accepted batch in `StagedProducers`, so that the check of the next batch
-//! takes the unwritten batches into account. It commits the staged changes after a successful write, and drops them after a failed write.
+//! The leader writes several batches at a time. It records each accepted batch in
+//! `StagedProducers`, so that the check of the next batch takes the unwritten batches into account.
+//! It commits the staged changes after a successful write, and drops them after a failed write.
 //!
-//! - The state is derived from the log, so replaying the log from a snapshot gives the same state. A snapshot keeps only the last batch of
-//!   each producer. Earlier batches are read back from the log when a retry needs them.
-//! - A producer's expiry counts from when the broker last received a batch from it, because record timestamps may be arbitrarily old.
+//! - The state is derived from the log, so replaying the log from a snapshot gives the same state.
+//!   A snapshot keeps only the last batch of each producer. Earlier batches are read back from the
+//!   log when a retry needs them.
+//! - A producer's expiry counts from when the broker last received a batch from it, because record
+//!   timestamps may be arbitrarily old.
 //!
 //! ```text
 //! check(staged, append) -> New ---> staged.add(..) ---> write ---> commit(staged)
@@ -60,7 +64,8 @@ pub enum ProducerError {
         /// The producer's current epoch in this log.
         current: ProducerEpoch,
     },
-    /// The batch does not start with the next expected sequence number (`OUT_OF_ORDER_SEQUENCE_NUMBER`).
+    /// The batch does not start with the next expected sequence number
+    /// (`OUT_OF_ORDER_SEQUENCE_NUMBER`).
     #[error("producer {id} sent sequence {found} out of order; expected {expected}")]
     OutOfOrderSequence {
         /// The producer.
@@ -70,20 +75,23 @@ pub enum ProducerError {
         /// The sequence number that must come next.
         expected: Sequence,
     },
-    /// The producer sent a non-transactional batch while its transaction is open (`INVALID_TXN_STATE`).
+    /// The producer sent a non-transactional batch while its transaction is open
+    /// (`INVALID_TXN_STATE`).
     #[error("producer {id} sent a batch outside of its open transaction")]
     InvalidTxnState {
         /// The producer.
         id: ProducerId,
     },
-    /// The batch would begin a transaction in this partition, which needs the coordinator's confirmation that the partition belongs to
-    /// the transaction (KIP-890). That confirmation is missing or out of date. If the client retries, the broker asks again.
+    /// The batch would begin a transaction in this partition, which needs the coordinator's
+    /// confirmation that the partition belongs to the transaction (KIP-890). That confirmation is
+    /// missing or out of date. If the client retries, the broker asks again.
     #[error("producer {id} has no transaction open here, and none was verified")]
     NotVerified {
         /// The producer.
         id: ProducerId,
     },
-    /// A coordinator with a higher epoch has already written a marker for the producer (`TRANSACTION_COORDINATOR_FENCED`).
+    /// A coordinator with a higher epoch has already written a marker for the producer
+    /// (`TRANSACTION_COORDINATOR_FENCED`).
     #[error(
         "a marker for producer {id} has coordinator epoch {found}, but the current epoch is {current}"
     )]
@@ -100,9 +108,11 @@ pub enum ProducerError {
 /// The result of checking a batch against the producer state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The batch is not a retry. The caller records it in `StagedProducers` and appends it to the log.
+    /// The batch is not a retry. The caller records it in `StagedProducers` and appends it to the
+    /// log.
     New,
-    /// The batch is a retry of a batch that is in the log or about to be written. The caller responds with the original's offsets.
+    /// The batch is a retry of a batch that is in the log or about to be written. The caller
+    /// responds with the original's offsets.
     Duplicate(AppendedBatch),
 }
 
@@ -143,18 +153,21 @@ pub enum ReplayError {
 /// The size limit for decoding a control batch. A valid control batch holds one small record.
 const CONTROL_BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// The maximum number of `ProducerTable` pages that one `remove_some_expired` call cleans. A page holds up to 128 producers.
+/// The maximum number of `ProducerTable` pages that one `remove_some_expired` call cleans. A page
+/// holds up to 128 producers.
 const PAGES_PER_EXPIRY_CALL_MAX: usize = 64;
 
-/// The state of one partition's producers at the end of its log. Cloning is cheap, because the entries are copied only on write.
+/// The state of one partition's producers at the end of its log. Cloning is cheap, because the
+/// entries are copied only on write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerStates {
     entries: ProducerTable,
     /// The first offsets of the open transactions.
     open: BTreeSet<(Offset, ProducerId)>,
     end: Offset,
-    /// Batches below this offset were mirrored from another cluster. When a producer's recent batches are reloaded from the log to detect
-    /// duplicates, the search ignores these batches, because this cluster may have assigned the same producer ids again.
+    /// Batches below this offset were mirrored from another cluster. When a producer's recent
+    /// batches are reloaded from the log to detect duplicates, the search ignores these batches,
+    /// because this cluster may have assigned the same producer ids again.
     first_unmirrored_offset: Offset,
 }
 
@@ -169,7 +182,8 @@ impl ProducerStates {
         }
     }
 
-    /// Decodes a producer snapshot that was taken at the offset `end`. Omits the producers that have expired by `now`.
+    /// Decodes a producer snapshot that was taken at the offset `end`. Omits the producers that
+    /// have expired by `now`.
     ///
     /// # Errors
     /// [`SnapshotError`]. The caller should fall back to an earlier snapshot.
@@ -194,8 +208,9 @@ impl ProducerStates {
         })
     }
 
-    /// Like [`Self::decode`], but streams the snapshot from a file of `size` bytes. `received` bounds the time at which the producers'
-    /// batches can have arrived. Each producer's last timestamp is clamped to that range before its expiry is computed.
+    /// Like [`Self::decode`], but streams the snapshot from a file of `size` bytes. `received`
+    /// bounds the time at which the producers' batches can have arrived. Each producer's last
+    /// timestamp is clamped to that range before its expiry is computed.
     pub(crate) fn read_snapshot(
         snapshot: impl Read,
         size: u64,
@@ -225,10 +240,11 @@ impl ProducerStates {
         snapshot::encoded_size(self.len()) as u64
     }
 
-    /// Encodes a producer snapshot for a replica whose log starts at `offset`. Such a replica cannot replay the earlier batches.
+    /// Encodes a producer snapshot for a replica whose log starts at `offset`. Such a replica
+    /// cannot replay the earlier batches.
     ///
-    /// A producer qualifies if its last batch is below `offset` and it has no open transaction. The snapshot holds the `count`
-    /// qualifying producers that wrote most recently.
+    /// A producer qualifies if its last batch is below `offset` and it has no open transaction. The
+    /// snapshot holds the `count` qualifying producers that wrote most recently.
     pub fn encode_below(
         mut producers: Vec<(ProducerId, ProducerEntry)>,
         offset: Offset,
@@ -258,18 +274,21 @@ impl ProducerStates {
         }
     }
 
-    /// Sets the earliest and the latest time at which the broker may have received the batches that will be applied next.
-    /// A producer's expiry is measured from the timestamp of its last batch, and that timestamp is first clamped to this range.
+    /// Sets the earliest and the latest time at which the broker may have received the batches that
+    /// will be applied next. A producer's expiry is measured from the timestamp of its last batch,
+    /// and that timestamp is first clamped to this range.
     pub(crate) fn set_arrival_time_range(&mut self, received: ArrivalTimeRange) {
         self.entries.received = received;
     }
 
-    /// Raises the producer's last-seen time to at least `time`. Does nothing if the producer is unknown.
+    /// Raises the producer's last-seen time to at least `time`. Does nothing if the producer is
+    /// unknown.
     pub(crate) fn postpone_expiry(&mut self, id: ProducerId, time: WallMillis) {
         self.entries.postpone_expiry(id, time);
     }
 
-    /// Checks the epoch and sequence of `append` against the producer's batches in the log and in `staged`. Changes nothing.
+    /// Checks the epoch and sequence of `append` against the producer's batches in the log and in
+    /// `staged`. Changes nothing.
     ///
     /// # Errors
     /// See [`ProducerError`]. The caller must refuse the batch.
@@ -294,8 +313,9 @@ impl ProducerStates {
         Ok(Verdict::New)
     }
 
-    /// Reloads a producer's recent batches from the log, so that retries of these batches are recognised. This is needed because a
-    /// snapshot keeps only each producer's last batch. `search` must return the batch headers in an offset range, newest first.
+    /// Reloads a producer's recent batches from the log, so that retries of these batches are
+    /// recognised. This is needed because a snapshot keeps only each producer's last batch.
+    /// `search` must return the batch headers in an offset range, newest first.
     pub(crate) fn reload_recent_batches<I: Iterator<Item = BatchHeader>>(
         &mut self,
         staged: &mut StagedProducers,
@@ -311,8 +331,8 @@ impl ProducerStates {
         }
     }
 
-    /// The producer's latest state: its entry in `staged`, which reflects the batches about to be written, or else its entry for the
-    /// batches that are already in the log.
+    /// The producer's latest state: its entry in `staged`, which reflects the batches about to be
+    /// written, or else its entry for the batches that are already in the log.
     fn staged_or_committed_entry<'a>(
         &'a self,
         staged: &'a StagedProducers,
@@ -321,7 +341,8 @@ impl ProducerStates {
         staged.entries.get(&id).or_else(|| self.entries.get(id))
     }
 
-    /// Applies the staged changes after their batches have been written. `end` is the new log end offset.
+    /// Applies the staged changes after their batches have been written. `end` is the new log end
+    /// offset.
     pub fn commit(&mut self, staged: StagedProducers, end: Offset) {
         for (id, entry) in staged.entries {
             self.set_entry(id, entry);
@@ -329,8 +350,9 @@ impl ProducerStates {
         self.advance_to(end);
     }
 
-    /// Applies a batch that is already in the log, such as during recovery or on a follower. Epochs and sequences are not checked. If the
-    /// batch is a marker, returns the transaction that it ends.
+    /// Applies a batch that is already in the log, such as during recovery or on a follower. Epochs
+    /// and sequences are not checked. If the batch is a marker, returns the transaction that it
+    /// ends.
     ///
     /// # Errors
     /// See [`ReplayError`]; the state is then unchanged.
@@ -361,7 +383,8 @@ impl ProducerStates {
         self.end = self.end.max(end);
     }
 
-    /// Removes the producers that have no open transaction and have been idle for at least `expiration`. Returns how many were removed.
+    /// Removes the producers that have no open transaction and have been idle for at least
+    /// `expiration`. Returns how many were removed.
     pub fn expire(&mut self, now: WallMillis, expiration: Duration) -> usize {
         self.entries.remove_expired(now, expiration, usize::MAX)
     }
@@ -372,14 +395,15 @@ impl ProducerStates {
             .remove_expired(now, expiration, PAGES_PER_EXPIRY_CALL_MAX)
     }
 
-    /// Returns a time such that every producer was last active at or after it. The result may be earlier than necessary. Producers with an
-    /// open transaction are ignored.
+    /// Returns a time such that every producer was last active at or after it. The result may be
+    /// earlier than necessary. Producers with an open transaction are ignored.
     pub(crate) fn idle_since_lower_bound(&self) -> WallMillis {
         self.entries.idle_since_lower_bound()
     }
 
-    /// Forgets the batches that were mirrored from another cluster, because this cluster may assign the same producer ids again.
-    /// A batch counts as mirrored if its offset is below `offset` and its producer id is below `id`.
+    /// Forgets the batches that were mirrored from another cluster, because this cluster may assign
+    /// the same producer ids again. A batch counts as mirrored if its offset is below `offset` and
+    /// its producer id is below `id`.
     pub(crate) fn forget_mirrored_batches(&mut self, offset: Offset, id: i64) {
         self.first_unmirrored_offset = offset;
         self.entries.retain_among_ids_below(id, |entry| {
@@ -389,7 +413,8 @@ impl ProducerStates {
         });
     }
 
-    /// The log end offset that this state reflects. A snapshot of the state has this offset in its file name.
+    /// The log end offset that this state reflects. A snapshot of the state has this offset in its
+    /// file name.
     pub const fn end(&self) -> Offset {
         self.end
     }
@@ -478,7 +503,8 @@ impl ProducerStates {
     }
 }
 
-/// The pending changes to the producer state from batches that the leader has accepted but not yet written.
+/// The pending changes to the producer state from batches that the leader has accepted but not yet
+/// written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StagedProducers {
     entries: BTreeMap<ProducerId, ProducerEntry>,
@@ -492,7 +518,8 @@ impl StagedProducers {
         }
     }
 
-    /// Stages a batch for which the check returned [`Verdict::New`]. `at` holds the offsets that the batch will get.
+    /// Stages a batch for which the check returned [`Verdict::New`]. `at` holds the offsets that
+    /// the batch will get.
     pub fn add(&mut self, states: &ProducerStates, append: &ProducerAppend, at: AppendedBatch) {
         self.get_or_copy_entry(states, append.id)
             .apply_append(append, at);

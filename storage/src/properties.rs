@@ -1,4 +1,5 @@
-//! Reads and writes the text format of Java's `Properties`, including escapes and continuation lines.
+//! Reads and writes the text format of Java's `Properties`, including escapes and continuation
+//! lines.
 
 use std::fmt::Write;
 
@@ -29,7 +30,8 @@ fn escape(out: &mut String, text: &str, is_key: bool) {
                 out.push('\\');
                 out.push(c);
             }
-            // Escape each space in a key, where it would end the key. Also escape a value's leading space, which a parser would skip.
+            // Escape each space in a key, where it would end the key. Also escape a value's leading
+            // space, which a parser would skip.
             ' ' if is_key || index == 0 => out.push_str("\\ "),
             c if c.is_control() => {
                 let _ = write!(out, "\\u{:04x}", u32::from(c));
@@ -80,8 +82,8 @@ fn read_pair(line: &str) -> Option<(String, String)> {
     Some((unescape(key)?, unescape(value)?))
 }
 
-/// Resolves the escape sequences in `text`, or returns `None` if a sequence is invalid. The result is collected as UTF-16 code units,
-/// because two `\u` escapes may form a surrogate pair.
+/// Resolves the escape sequences in `text`, or returns `None` if a sequence is invalid. The result
+/// is collected as UTF-16 code units, because two `\u` escapes may form a surrogate pair.
 fn unescape(text: &str) -> Option<String> {
     let mut units = Vec::with_capacity(text.len());
     let mut chars = text.chars();

@@ -1,12 +1,15 @@
 //! Loads a log from its files, and recovers it after a crash or damage.
 //!
-//! The module `load` opens a cleanly closed log and trusts its files. After an unclean shutdown, the module `scan` checks the batches,
-//! starting at the segment that contains the recovery point. The module `salvage` splits a damaged segment into intact segments and holes
-//! (ranges of missing offsets). The module `patch` later fills the holes.
+//! The module `load` opens a cleanly closed log and trusts its files. After an unclean shutdown,
+//! the module `scan` checks the batches, starting at the segment that contains the recovery point.
+//! The module `salvage` splits a damaged segment into intact segments and holes (ranges of missing
+//! offsets). The module `patch` later fills the holes.
 //!
-//! - Invariant S6: after any crash, the log opens as a prefix of the appended records that includes all synced records. Records that are
-//!   damaged or missing below the recovery point become a hole (invariant S10).
-//! - Invariant S4: the scan checks the CRC of every batch that it reads. Above the recovery point, the log ends at the first invalid batch.
+//! - Invariant S6: after any crash, the log opens as a prefix of the appended records that includes
+//!   all synced records. Records that are damaged or missing below the recovery point become a hole
+//!   (invariant S10).
+//! - Invariant S4: the scan checks the CRC of every batch that it reads. Above the recovery point,
+//!   the log ends at the first invalid batch.
 //! - Invariant S8: missing indexes, snapshots and leader epochs are rebuilt from the batches.
 
 use std::collections::BTreeSet;
@@ -42,12 +45,14 @@ pub(crate) use patch::HolePatch;
 pub(crate) struct RecoveredLog {
     /// The log's new state, which the caller must store in the data directory's journal.
     pub(crate) state: LogState,
-    /// Whether `salvage_segment` ran on a segment that appeared damaged or missing. If so, the log may have lost records.
+    /// Whether `salvage_segment` ran on a segment that appeared damaged or missing. If so, the log
+    /// may have lost records.
     pub(crate) was_salvaged: bool,
 }
 
-/// Scans a log after an unclean shutdown or damage, and rebuilds damaged segments from their intact batches. `suspects` are the base
-/// offsets of the segments that the caller already believes to be damaged or missing. They are repaired before the scan.
+/// Scans a log after an unclean shutdown or damage, and rebuilds damaged segments from their intact
+/// batches. `suspects` are the base offsets of the segments that the caller already believes to be
+/// damaged or missing. They are repaired before the scan.
 pub(crate) fn recover(
     context: &LogContext,
     state: &LogState,
@@ -63,8 +68,9 @@ pub(crate) fn recover(
         .map(|first| epochs::infer_log_start(&context.home, first))
         .transpose()?
         .flatten();
-    // `start` is `Some` if the files show that retention has advanced the log start beyond `state.log_start`. The stored `state` is then
-    // out of date, so its recovery point cannot be relied on to reveal a loss of synced records. Mark the log as possibly incomplete.
+    // `start` is `Some` if the files show that retention has advanced the log start beyond
+    // `state.log_start`. The stored `state` is then out of date, so its recovery point cannot be
+    // relied on to reveal a loss of synced records. Mark the log as possibly incomplete.
     context.mark_in_doubt_if(start.is_some())?;
     let log_start = start.unwrap_or(state.log_start);
     let state = &LogState {
@@ -96,11 +102,12 @@ pub(crate) fn recover(
     }
 }
 
-/// Prepares a closed log for lowering its log start offset to `start`. Returns true if the records at `start` are gone, that is, no
-/// segment on disk begins at or below `start`.
+/// Prepares a closed log for lowering its log start offset to `start`. Returns true if the records
+/// at `start` are gone, that is, no segment on disk begins at or below `start`.
 ///
-/// This deletes the leader epoch checkpoint, and also the producer snapshots above `start`, because those files do not describe the
-/// earlier records. The next open rebuilds the epochs and the producer state from the batches.
+/// This deletes the leader epoch checkpoint, and also the producer snapshots above `start`, because
+/// those files do not describe the earlier records. The next open rebuilds the epochs and the
+/// producer state from the batches.
 pub(crate) fn prepare_to_lower_log_start(
     home: &SegmentDir,
     start: Offset,
@@ -202,7 +209,8 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// The base offset of the damaged segment, or `None` if this error does not report a damaged segment.
+    /// The base offset of the damaged segment, or `None` if this error does not report a damaged
+    /// segment.
     pub(crate) fn damaged_segment_base_offset(&self) -> Option<Offset> {
         match self {
             Self::Read(ReadError::Segment { base, source }) if source.is_damage() => Some(*base),
@@ -210,7 +218,8 @@ impl OpenError {
         }
     }
 
-    /// Whether the error is a temporary shortage of queue capacity, disk space, file descriptors or memory.
+    /// Whether the error is a temporary shortage of queue capacity, disk space, file descriptors or
+    /// memory.
     pub fn is_passing(&self) -> bool {
         matches!(
             self,
@@ -244,10 +253,11 @@ pub(crate) struct LogContext {
     pub(crate) home: Arc<SegmentDir>,
     pub(crate) config: Arc<LogConfig>,
     pub(crate) now: WallMillis,
-    /// The current time for the purpose of expiring producers. It may lag behind `now`, so that a clock that has jumped ahead does not
-    /// expire them early (see `Clock::expiry`).
+    /// The current time for the purpose of expiring producers. It may lag behind `now`, so that a
+    /// clock that has jumped ahead does not expire them early (see `Clock::expiry`).
     expiry: WallMillis,
-    /// Whether the data directory has at least `Tuning::crowded_from` logs. Recovery may then omit a small log's index and snapshot files.
+    /// Whether the data directory has at least `Tuning::crowded_from` logs. Recovery may then omit
+    /// a small log's index and snapshot files.
     is_crowded: bool,
     doubts: Arc<LogsInDoubt>,
 }
@@ -271,8 +281,9 @@ impl LogContext {
         }
     }
 
-    /// If `is_in_doubt`, records that the log may have lost synced records at its end. Call this before truncating or replacing the
-    /// damaged files, because the repair destroys the evidence of the loss.
+    /// If `is_in_doubt`, records that the log may have lost synced records at its end. Call this
+    /// before truncating or replacing the damaged files, because the repair destroys the evidence
+    /// of the loss.
     fn mark_in_doubt_if(&self, is_in_doubt: bool) -> Result<(), Fault> {
         if is_in_doubt {
             self.doubts.mark_in_doubt([self.key])
@@ -293,8 +304,8 @@ pub(crate) fn read_topic_id(fs: &dyn Fs, dir: &Path) -> Result<Option<LogId>, Op
     Ok(Some(partition_metadata::decode(&bytes)?))
 }
 
-/// Checks that `partition.metadata` holds this log's topic id. If the file is missing or damaged, rewrites it with the topic id from the
-/// journal. Also recreates the log's directory if necessary.
+/// Checks that `partition.metadata` holds this log's topic id. If the file is missing or damaged,
+/// rewrites it with the topic id from the journal. Also recreates the log's directory if necessary.
 fn verify_or_restore_partition_metadata(context: &LogContext) -> Result<(), OpenError> {
     let home = &context.home;
     let expected = context.key.log;
@@ -323,8 +334,8 @@ fn verify_or_restore_partition_metadata(context: &LogContext) -> Result<(), Open
         .map_err(Fault::from_sync_dir_error)?)
 }
 
-/// Whether the two topic ids differ in exactly one character. Such a difference indicates damage, because the random ids of two
-/// different topics differ in nearly every character.
+/// Whether the two topic ids differ in exactly one character. Such a difference indicates damage,
+/// because the random ids of two different topics differ in nearly every character.
 pub(crate) fn ids_differ_in_one_character(found: LogId, expected: LogId) -> bool {
     let found = found.to_string();
     let expected = expected.to_string();

@@ -1,11 +1,11 @@
 //! One segment of a log, which consists of a file of batches and its indexes.
 //!
-//! - The writer appends to the file. Bytes that a reader can see never change (invariant S5), so readers share the segment with the writer
-//!   and do not wait for its writes.
-//! - The index is a cache (invariant S8). A lookup returns a file position at or before the wanted batch, and the caller scans the log
-//!   file from there.
-//! - A sealed (rolled) segment stores its own size. The size of the active segment is stored in each `LogView`, which is a reader's
-//!   snapshot of the log.
+//! - The writer appends to the file. Bytes that a reader can see never change (invariant S5), so
+//!   readers share the segment with the writer and do not wait for its writes.
+//! - The index is a cache (invariant S8). A lookup returns a file position at or before the wanted
+//!   batch, and the caller scans the log file from there.
+//! - A sealed (rolled) segment stores its own size. The size of the active segment is stored in
+//!   each `LogView`, which is a reader's snapshot of the log.
 
 use std::io;
 use std::path::PathBuf;
@@ -43,7 +43,8 @@ use open_files::OpenFiles;
 use stored_index::{IndexEntries, SegmentIndexSnapshot};
 use trust::VerificationCache;
 
-/// The highest timestamp in a segment, together with the last offset of the earliest batch that contains this timestamp.
+/// The highest timestamp in a segment, together with the last offset of the earliest batch that
+/// contains this timestamp.
 pub(crate) type MaxTimestampAndOffset = TimestampOffset;
 
 /// The kinds of files a segment consists of.
@@ -75,12 +76,14 @@ impl FileKind {
         }
     }
 
-    /// The name of a segment's file, which consists of the base offset in 20 digits and this kind's extension.
+    /// The name of a segment's file, which consists of the base offset in 20 digits and this kind's
+    /// extension.
     pub(crate) fn file_name(self, base: Offset) -> String {
         format!("{:020}.{}", base.get(), self.extension())
     }
 
-    /// Parses a file name into its base offset and kind. Returns `None` if it is not the name of a segment file.
+    /// Parses a file name into its base offset and kind. Returns `None` if it is not the name of a
+    /// segment file.
     pub(crate) fn parse_file_name(name: &str) -> Option<(Offset, Self)> {
         let (digits, extension) = name.split_once('.')?;
         if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -103,10 +106,11 @@ pub(crate) struct SegmentDir {
     pub(crate) checksums: Checksums,
     /// How far the log's aborted transactions have been saved to its `.txnindex` files.
     pub(crate) aborted_saved: Mutex<Option<aborted_files::IndexSaveProgress>>,
-    /// The open data directory that holds the log. It is `None` if the log's files are only copied or inspected.
+    /// The open data directory that holds the log. It is `None` if the log's files are only copied
+    /// or inspected.
     owner: Option<OwningDirectory>,
-    /// The log that owns the segments, set when the log is opened. If a `SegmentFile` cannot be closed because it has unsynced writes, it
-    /// asks this log to flush.
+    /// The log that owns the segments, set when the log is opened. If a `SegmentFile` cannot be
+    /// closed because it has unsynced writes, it asks this log to flush.
     pub(crate) log: OnceLock<Weak<LogShared>>,
 }
 
@@ -132,7 +136,8 @@ impl SegmentDir {
         }
     }
 
-    /// Creates the `SegmentDir` of the log `key`, which is in the subdirectory `name` of an open data directory.
+    /// Creates the `SegmentDir` of the log `key`, which is in the subdirectory `name` of an open
+    /// data directory.
     pub(crate) fn in_data_directory(directory: &Arc<Directory>, key: LogKey, name: &str) -> Self {
         let owner = OwningDirectory {
             directory: Arc::downgrade(directory),
@@ -154,14 +159,15 @@ impl SegmentDir {
         self.owner.as_ref().map(|owner| owner.clock.wall())
     }
 
-    /// The table that limits how many segment files the data directory keeps open. Returns `None` if the log is only being copied or
-    /// inspected. The files of such a log stay open until they are dropped.
+    /// The table that limits how many segment files the data directory keeps open. Returns `None`
+    /// if the log is only being copied or inspected. The files of such a log stay open until they
+    /// are dropped.
     pub(crate) fn open_files(&self) -> Option<&OpenFiles> {
         self.owner.as_ref().map(|owner| &*owner.open_files)
     }
 
-    /// Makes the I/O thread send [`LogEvent::Damaged`] to the log's writer. The event is not sent directly, because the caller may be that
-    /// writer itself.
+    /// Makes the I/O thread send [`LogEvent::Damaged`] to the log's writer. The event is not sent
+    /// directly, because the caller may be that writer itself.
     fn post_damaged_event(&self) {
         if let Some(OwningDirectory { directory, key, .. }) = &self.owner
             && let Some(directory) = directory.upgrade()
@@ -187,27 +193,33 @@ pub(crate) struct Segment {
     home: Arc<SegmentDir>,
     /// The segment's `.log` file, which is opened or created when first needed.
     file: Arc<SegmentFile>,
-    /// The in-memory index of a sealed segment, which is kept until its index files have been written.
+    /// The in-memory index of a sealed segment, which is kept until its index files have been
+    /// written.
     index: ArcSwapOption<SegmentIndexSnapshot>,
     index_verification: IndexVerificationState,
-    /// Whether this segment has stopped using its index files. The files are named after the base offset, so another segment with the
-    /// same base offset, such as a compacted copy, may have replaced them.
+    /// Whether this segment has stopped using its index files. The files are named after the base
+    /// offset, so another segment with the same base offset, such as a compacted copy, may have
+    /// replaced them.
     are_index_files_disowned: AtomicBool,
     /// The final size of the log file in bytes. It is set when the segment is sealed.
     size: OnceLock<u64>,
     max_timestamp: OnceLock<Option<MaxTimestampAndOffset>>,
-    /// Whether the segment stands for records that were lost to damage. Its file then holds only a placeholder batch for their offsets.
+    /// Whether the segment stands for records that were lost to damage. Its file then holds only a
+    /// placeholder batch for their offsets.
     is_hole: bool,
-    /// Whether the file is an `Excerpt`: a range of batches that was stored outside the log, such as in the object store.
-    /// Reads of an excerpt skip verification, because the code that supplied the file has already verified the bytes.
+    /// Whether the file is an `Excerpt`: a range of batches that was stored outside the log, such
+    /// as in the object store. Reads of an excerpt skip verification, because the code that
+    /// supplied the file has already verified the bytes.
     pub(crate) is_excerpt: bool,
-    /// Whether the segment has failed an integrity check, so that its intact batches must be salvaged into new segments.
+    /// Whether the segment has failed an integrity check, so that its intact batches must be
+    /// salvaged into new segments.
     is_suspect: AtomicBool,
     pub(crate) verification_cache: VerificationCache,
 }
 
 impl Segment {
-    /// Creates a segment that is not sealed yet. `file` is its log file, if the caller has already opened it.
+    /// Creates a segment that is not sealed yet. `file` is its log file, if the caller has already
+    /// opened it.
     pub(crate) fn new_unsealed(
         base: Offset,
         home: Arc<SegmentDir>,
@@ -217,7 +229,8 @@ impl Segment {
         Self::with_file(base, home, file)
     }
 
-    /// Creates a second `Segment` for the same file. A truncation uses the new segment for the batches that remain.
+    /// Creates a second `Segment` for the same file. A truncation uses the new segment for the
+    /// batches that remain.
     pub(crate) fn new_sharing_file(&self) -> Self {
         Self::with_file(self.base, Arc::clone(&self.home), Arc::clone(&self.file))
     }
@@ -246,7 +259,8 @@ impl Segment {
         segment
     }
 
-    /// Like [`Segment::new_sealed`], for a segment that is already known to be damaged. Reading it does not report the damage again.
+    /// Like [`Segment::new_sealed`], for a segment that is already known to be damaged. Reading it
+    /// does not report the damage again.
     pub(crate) fn new_damaged(base: Offset, home: Arc<SegmentDir>, size: u64) -> Self {
         Self {
             is_suspect: AtomicBool::new(true),
@@ -254,8 +268,9 @@ impl Segment {
         }
     }
 
-    /// Like [`Segment::new_sealed`], but also detects a hole: a file that holds only a placeholder batch for lost records.
-    /// The file is read only if `size` equals the size of a placeholder batch.
+    /// Like [`Segment::new_sealed`], but also detects a hole: a file that holds only a placeholder
+    /// batch for lost records. The file is read only if `size` equals the size of a placeholder
+    /// batch.
     pub(crate) fn new_sealed_detecting_placeholder(
         base: Offset,
         home: Arc<SegmentDir>,
@@ -280,8 +295,9 @@ impl Segment {
         self.is_suspect.load(Ordering::Acquire)
     }
 
-    /// Marks the segment as possibly damaged, so that a repair copies out its intact batches. The first call logs a warning and sends
-    /// `LogEvent::Damaged`. Does nothing if the log is only being copied or inspected.
+    /// Marks the segment as possibly damaged, so that a repair copies out its intact batches. The
+    /// first call logs a warning and sends `LogEvent::Damaged`. Does nothing if the log is only
+    /// being copied or inspected.
     pub(crate) fn report_suspected_damage(&self, why: &dyn std::fmt::Display) {
         if self.home.owner.is_some() && !self.is_suspect.swap(true, Ordering::AcqRel) {
             tracing::warn!(path = %self.path(FileKind::Log).display(), %why, "a segment failed a \
@@ -295,8 +311,9 @@ impl Segment {
         self.index_verification.is_bad.load(Ordering::Acquire)
     }
 
-    /// Stops using the index files after a failed check, and requests their rebuild unless they were already marked as bad. No rebuild is
-    /// requested if the segment itself awaits repair, or if the log is only being copied or inspected.
+    /// Stops using the index files after a failed check, and requests their rebuild unless they
+    /// were already marked as bad. No rebuild is requested if the segment itself awaits repair, or
+    /// if the log is only being copied or inspected.
     pub(crate) fn report_bad_index(&self, kind: FileKind, why: &io::Error) {
         if !self.index_verification.is_bad.swap(true, Ordering::AcqRel)
             && self.home.owner.is_some()
@@ -338,7 +355,8 @@ impl Segment {
         self.size.get().copied()
     }
 
-    /// Seals the segment at `size` bytes. Lookups use a snapshot of `index` until the index files are written. Call this at most once.
+    /// Seals the segment at `size` bytes. Lookups use a snapshot of `index` until the index files
+    /// are written. Call this at most once.
     pub(crate) fn seal(&self, size: u64, index: &SegmentIndex) {
         self.index
             .store(Some(Arc::new(SegmentIndexSnapshot::snapshot(index))));
@@ -346,30 +364,35 @@ impl Segment {
         self.size.get_or_init(|| size);
     }
 
-    /// Returns the log file, and opens it if necessary. If the descriptor is closed while idle, the next use reopens it.
+    /// Returns the log file, and opens it if necessary. If the descriptor is closed while idle, the
+    /// next use reopens it.
     pub(crate) fn file(&self) -> io::Result<&dyn File> {
         self.file.get_or_open()?;
         Ok(&*self.file)
     }
 
-    /// Returns the descriptor of the log file for an append, and whether this call may have created the file. Hold the descriptor until
-    /// [`Segment::mark_unsynced`] has been called. Otherwise the file could be closed without a sync.
+    /// Returns the descriptor of the log file for an append, and whether this call may have created
+    /// the file. Hold the descriptor until [`Segment::mark_unsynced`] has been called. Otherwise
+    /// the file could be closed without a sync.
     pub(crate) fn open_or_create_file(&self) -> io::Result<(Arc<dyn File>, bool)> {
         self.file.get_or_open_for_write()
     }
 
-    /// Returns the file handle for a `FileRange` of `len` bytes. The range's bytes never change while it exists (invariant S5).
+    /// Returns the file handle for a `FileRange` of `len` bytes. The range's bytes never change
+    /// while it exists (invariant S5).
     pub(crate) fn handle_for_file_range(&self, len: u64) -> io::Result<Arc<dyn File>> {
         self.file.handle_for_file_range(len)
     }
 
-    /// Returns a handle to the log file for later use. The handle normally does not keep the file open. But after `prepare_for_unlink`
-    /// the file may be impossible to reopen, so from then on the handle keeps an open file from being closed.
+    /// Returns a handle to the log file for later use. The handle normally does not keep the file
+    /// open. But after `prepare_for_unlink` the file may be impossible to reopen, so from then on
+    /// the handle keeps an open file from being closed.
     pub(crate) fn file_handle(&self) -> Arc<SegmentFile> {
         Arc::clone(&self.file)
     }
 
-    /// Whether `error` means that the log file cannot be reopened at its path. A `NotFound` error also flags the segment for repair.
+    /// Whether `error` means that the log file cannot be reopened at its path. A `NotFound` error
+    /// also flags the segment for repair.
     pub(crate) fn detect_missing_file(&self, error: &io::Error) -> bool {
         let is_missing = error.kind() == io::ErrorKind::NotFound;
         if is_missing {
@@ -379,26 +402,30 @@ impl Segment {
             || (error.kind() == io::ErrorKind::WouldBlock && self.descriptor_if_open().is_none())
     }
 
-    /// The descriptor of the log file, or `None` if the file is closed. A file that still needs a sync stays open.
+    /// The descriptor of the log file, or `None` if the file is closed. A file that still needs a
+    /// sync stays open.
     pub(crate) fn descriptor_if_open(&self) -> Option<Arc<dyn File>> {
         self.file.descriptor_if_open()
     }
 
-    /// Call this before the log file is renamed or removed. If a `FileRange` still refers to the file, this tries to open the file now, so
-    /// that the range stays readable. Returns the file, so that the caller can repeat [`SegmentFile::prepare_for_unlink`] later.
+    /// Call this before the log file is renamed or removed. If a `FileRange` still refers to the
+    /// file, this tries to open the file now, so that the range stays readable. Returns the file,
+    /// so that the caller can repeat [`SegmentFile::prepare_for_unlink`] later.
     pub(crate) fn prepare_for_unlink(&self, name: PathState) -> Weak<SegmentFile> {
-        // Ignore a failure to open the file. A later read of a `FileRange` may then fail, but cannot return the bytes of another file.
+        // Ignore a failure to open the file. A later read of a `FileRange` may then fail, but
+        // cannot return the bytes of another file.
         let _ = Arc::clone(&self.file).prepare_for_unlink(name);
         Arc::downgrade(&self.file)
     }
 
-    /// Marks the file as having unsynced writes. The writer must call this *after* its write. Otherwise a concurrent sync could clear the
-    /// mark without covering the write.
+    /// Marks the file as having unsynced writes. The writer must call this *after* its write.
+    /// Otherwise a concurrent sync could clear the mark without covering the write.
     pub(crate) fn mark_unsynced(&self) {
         self.file.mark_unsynced();
     }
 
-    /// Allows the file to be closed without a sync. Call this only if the unsynced bytes are no longer needed.
+    /// Allows the file to be closed without a sync. Call this only if the unsynced bytes are no
+    /// longer needed.
     pub(crate) fn clear_unsynced(&self) {
         self.file.clear_unsynced();
     }
@@ -408,12 +435,14 @@ impl Segment {
         self.file.is_unsynced()
     }
 
-    /// Syncs the file if there were writes since the last sync. Call this only on the I/O thread or one of its helper threads.
+    /// Syncs the file if there were writes since the last sync. Call this only on the I/O thread or
+    /// one of its helper threads.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.file.sync()
     }
 
-    /// Whether the segment is sealed but its index files have not been written yet. Any existing index files may be stale.
+    /// Whether the segment is sealed but its index files have not been written yet. Any existing
+    /// index files may be stale.
     pub(crate) fn has_unwritten_index(&self) -> bool {
         self.index.load().is_some()
     }
@@ -423,7 +452,8 @@ impl Segment {
         self.index.store(None);
     }
 
-    /// Stops this segment from using its index files, because their names may soon belong to another segment.
+    /// Stops this segment from using its index files, because their names may soon belong to
+    /// another segment.
     pub(crate) fn stop_using_index_files(&self) {
         self.are_index_files_disowned.store(true, Ordering::Release);
     }
@@ -448,7 +478,8 @@ impl Segment {
         }
     }
 
-    /// The segment's highest timestamp, if it is cached. `None` means not cached yet, and `Some(None)` means that no batch has a timestamp.
+    /// The segment's highest timestamp, if it is cached. `None` means not cached yet, and
+    /// `Some(None)` means that no batch has a timestamp.
     pub(crate) fn cached_max_timestamp(&self) -> Option<&Option<MaxTimestampAndOffset>> {
         self.max_timestamp.get()
     }
@@ -462,7 +493,8 @@ impl Segment {
     }
 }
 
-/// Writes the offset index and the time index of a segment, each through a temporary file. Blocks until both files are synced.
+/// Writes the offset index and the time index of a segment, each through a temporary file. Blocks
+/// until both files are synced.
 ///
 /// The caller must sync the directory.
 pub(crate) fn write_index_files(
@@ -500,7 +532,8 @@ pub(crate) fn replace_small_file(
     }
 }
 
-/// Returns the batch header if the file of `size` bytes consists of a single placeholder batch, which stands for lost records.
+/// Returns the batch header if the file of `size` bytes consists of a single placeholder batch,
+/// which stands for lost records.
 pub(crate) fn read_placeholder_header(
     file: &dyn File,
     size: u64,

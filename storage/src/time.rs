@@ -1,8 +1,9 @@
 //! Separate types for monotonic time and wall-clock time, with no conversion between them.
 //!
-//! [`MonoMillis`] never goes backwards, and is meaningful only within this process. It is used for sessions, lag and deadlines.
-//! [`WallMillis`] may jump in either direction, and is used for record timestamps and retention. The types cannot be mixed, so a jump of
-//! the wall clock cannot move a deadline that is measured in monotonic time.
+//! [`MonoMillis`] never goes backwards, and is meaningful only within this process. It is used for
+//! sessions, lag and deadlines. [`WallMillis`] may jump in either direction, and is used for record
+//! timestamps and retention. The types cannot be mixed, so a jump of the wall clock cannot move a
+//! deadline that is measured in monotonic time.
 
 use std::fmt;
 use std::time::Duration;
@@ -27,7 +28,8 @@ impl MonoMillis {
         self.0
     }
 
-    /// Adds `wait` to this time, saturating at [`MonoMillis::MAX`]. `wait` is rounded down to whole milliseconds.
+    /// Adds `wait` to this time, saturating at [`MonoMillis::MAX`]. `wait` is rounded down to whole
+    /// milliseconds.
     #[must_use]
     pub fn saturating_add(self, wait: Duration) -> Self {
         Self(self.0.saturating_add(whole_millis(wait)))
@@ -52,12 +54,14 @@ pub struct WallMillis(i64);
 impl WallMillis {
     /// The Unix epoch.
     pub const ZERO: Self = Self(0);
-    /// The value that means "no timestamp". It is also the maximum timestamp of an empty set of records.
+    /// The value that means "no timestamp". It is also the maximum timestamp of an empty set of
+    /// records.
     pub const NONE: Self = Self(-1);
     /// The latest timestamp that this type can represent.
     pub const MAX: Self = Self(i64::MAX);
 
-    /// Wraps a raw timestamp. Any negative value is kept unchanged, because clients may send negative timestamps.
+    /// Wraps a raw timestamp. Any negative value is kept unchanged, because clients may send
+    /// negative timestamps.
     pub const fn from_millis(millis: i64) -> Self {
         Self(millis)
     }
@@ -79,7 +83,8 @@ impl WallMillis {
         Self(self.0.saturating_sub_unsigned(whole_millis(wait)))
     }
 
-    /// Returns `self - earlier` in milliseconds, saturating on overflow. The result is negative if `earlier` is after `self`.
+    /// Returns `self - earlier` in milliseconds, saturating on overflow. The result is negative if
+    /// `earlier` is after `self`.
     pub const fn millis_since(self, earlier: Self) -> i64 {
         self.0.saturating_sub(earlier.0)
     }

@@ -1,14 +1,18 @@
 //! Validates a client's batch before the leader appends it. Pure: it uses no I/O and no clock.
 //!
-//! - A batch is accepted or rejected as a whole. A rejected batch may already have been modified, so its bytes must not be used.
-//! - The cost of checking a compressed batch is not known in advance. [`check`] therefore decompresses incrementally, and stops when the
-//!   caller's CPU budget runs out. The caller then repeats the check on a thread that may run for longer.
-//! - A batch is normally checked and updated in the buffer in which it arrived. It is copied only to change its codec.
+//! - A batch is accepted or rejected as a whole. A rejected batch may already have been modified,
+//!   so its bytes must not be used.
+//! - The cost of checking a compressed batch is not known in advance. [`check`] therefore
+//!   decompresses incrementally, and stops when the caller's CPU budget runs out. The caller then
+//!   repeats the check on a thread that may run for longer.
+//! - A batch is normally checked and updated in the buffer in which it arrived. It is copied only
+//!   to change its codec.
 //! - No check depends on the log. Offsets, leader epochs and producer state are handled on append.
 //!
-//! The checks run in Kafka's order: framing, number of batches, base offset, size, CRC, header fields, records, recompression and the
-//! segment size limit. The CRC is checked before the header fields that it covers, so that a flipped bit is reported as corruption and not
-//! as a client error.
+//! The checks run in Kafka's order: framing, number of batches, base offset, size, CRC, header
+//! fields, records, recompression and the segment size limit. The CRC is checked before the header
+//! fields that it covers, so that a flipped bit is reported as corruption and not as a client
+//! error.
 
 mod error;
 mod records;
@@ -25,8 +29,8 @@ use crate::ids::Offset;
 use crate::producer_state::ProducerAppend;
 use crate::time::WallMillis;
 
-/// Checksumming and scanning this many bytes costs one unit of the CPU budget of `check`. One unit is about the cost of decompressing one
-/// byte of LZ4.
+/// Checksumming and scanning this many bytes costs one unit of the CPU budget of `check`. One unit
+/// is about the cost of decompressing one byte of LZ4.
 const SCANNED_BYTES_PER_WORK_UNIT: usize = 4;
 
 /// How much of a batch is validated (`validate.records`).
@@ -37,19 +41,23 @@ pub enum RecordChecks {
     Full,
     /// Validate an uncompressed batch as with `Full`, and a compressed batch as with `Header`.
     ByCodec,
-    /// Check only the batch header. The records are still read on a compacted topic, for recompression, or to find a maximum timestamp
-    /// that the client left unset.
+    /// Check only the batch header. The records are still read on a compacted topic, for
+    /// recompression, or to find a maximum timestamp that the client left unset.
     Header,
 }
 
-/// Whether the client or the leader sets timestamps, and how far a client's timestamps may differ from the leader's clock.
+/// Whether the client or the leader sets timestamps, and how far a client's timestamps may differ
+/// from the leader's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampPolicy {
-    /// `message.timestamp.type`: whether records keep the client's timestamps or get the time of the append.
+    /// `message.timestamp.type`: whether records keep the client's timestamps or get the time of
+    /// the append.
     pub kind: TimestampType,
-    /// `message.timestamp.before.max.ms`: how far a client's timestamp may be behind the leader's clock.
+    /// `message.timestamp.before.max.ms`: how far a client's timestamp may be behind the leader's
+    /// clock.
     pub before_ms_max: i64,
-    /// `message.timestamp.after.max.ms`: how far a client's timestamp may be ahead of the leader's clock.
+    /// `message.timestamp.after.max.ms`: how far a client's timestamp may be ahead of the leader's
+    /// clock.
     pub after_ms_max: i64,
 }
 
@@ -62,7 +70,8 @@ pub struct Policy {
     pub segment_size_max: usize,
     /// The maximum decompressed size of all records in a compressed batch.
     pub decompressed_size_max: usize,
-    /// `max.decompressed.message.bytes`: the maximum decompressed size of one record in a compressed batch.
+    /// `max.decompressed.message.bytes`: the maximum decompressed size of one record in a
+    /// compressed batch.
     pub record_size_max: usize,
     /// Whether `cleanup.policy` includes `compact`, so that every record needs a key.
     pub is_compacted: bool,
@@ -114,12 +123,15 @@ pub struct Checked {
     max_timestamp: WallMillis,
 }
 
-/// The result of validating a batch, if no error was found: either the batch is valid, or the validation could not be finished.
+/// The result of validating a batch, if no error was found: either the batch is valid, or the
+/// validation could not be finished.
 #[derive(Debug)]
 pub enum Check {
-    /// The batch is valid. The second field holds the recompressed batch if the topic requires a different codec.
+    /// The batch is valid. The second field holds the recompressed batch if the topic requires a
+    /// different codec.
     Passed(Checked, Option<Vec<u8>>),
-    /// The caller's CPU budget is too small for this batch. The caller must repeat the check with a larger budget.
+    /// The caller's CPU budget is too small for this batch. The caller must repeat the check with a
+    /// larger budget.
     Longer,
 }
 
@@ -137,7 +149,8 @@ impl Validated {
         &self.header
     }
 
-    /// The bytes to append. These are the recompressed batch if there is one, and otherwise the client's `original`.
+    /// The bytes to append. These are the recompressed batch if there is one, and otherwise the
+    /// client's `original`.
     pub fn bytes<'a>(&'a mut self, original: &'a mut [u8]) -> &'a mut [u8] {
         match &mut self.rewritten {
             Some(bytes) => bytes,
@@ -160,19 +173,22 @@ impl Validated {
         self.header.max_timestamp()
     }
 
-    /// The value for `logAppendTimeMs` in the Produce response. For a `CreateTime` topic it is `None`, which is sent as -1.
+    /// The value for `logAppendTimeMs` in the Produce response. For a `CreateTime` topic it is
+    /// `None`, which is sent as -1.
     pub const fn append_time(&self) -> Option<WallMillis> {
         self.append_time
     }
 
-    /// The batch's producer id, epoch and sequence numbers, or `None` if the producer is not idempotent. The log checks these fields
-    /// against its producer state when it appends the batch.
+    /// The batch's producer id, epoch and sequence numbers, or `None` if the producer is not
+    /// idempotent. The log checks these fields against its producer state when it appends the
+    /// batch.
     pub const fn producer(&self) -> Option<ProducerAppend> {
         ProducerAppend::of(&self.header)
     }
 }
 
-/// Validates the batch that a client sent for one partition, and sets the timestamp type and maximum timestamp in the batch's header.
+/// Validates the batch that a client sent for one partition, and sets the timestamp type and
+/// maximum timestamp in the batch's header.
 ///
 /// # Errors
 /// See [`ValidateError`]. After an error, `records` must not be used.
@@ -209,9 +225,11 @@ pub fn validate(
     })
 }
 
-/// Checks the batch that a client sent for one partition. `work_left` is the CPU budget. If the check passes, its cost is subtracted.
+/// Checks the batch that a client sent for one partition. `work_left` is the CPU budget. If the
+/// check passes, its cost is subtracted.
 ///
-/// One unit of work is roughly the cost of decompressing one byte of LZ4. Returns `Check::Longer` if the budget is too small.
+/// One unit of work is roughly the cost of decompressing one byte of LZ4. Returns `Check::Longer`
+/// if the budget is too small.
 ///
 /// # Errors
 /// Fails like [`validate`], except that the batch's size is not checked against `segment.bytes`.
@@ -326,11 +344,12 @@ fn check_producer_fields(
     }
 }
 
-/// Whether validation must read the batch's records, and not just the header. Three cases need the records regardless of
-/// `validate.records`:
+/// Whether validation must read the batch's records, and not just the header. Three cases need the
+/// records regardless of `validate.records`:
 /// - The topic is compacted, so each record needs a key.
 /// - The batch must be recompressed.
-/// - The topic uses `CreateTime`, and the header's maximum timestamp is below its base timestamp. Some clients leave the maximum unset.
+/// - The topic uses `CreateTime`, and the header's maximum timestamp is below its base timestamp.
+///   Some clients leave the maximum unset.
 fn must_read_records(
     header: &BatchHeader,
     policy: &Policy,
@@ -347,7 +366,8 @@ fn must_read_records(
     is_requested || policy.is_compacted || source != target || has_false_max
 }
 
-/// Checks the header's timestamps, for a batch whose records are not read. Returns the maximum timestamp.
+/// Checks the header's timestamps, for a batch whose records are not read. Returns the maximum
+/// timestamp.
 fn check_header_timestamps(
     header: &BatchHeader,
     policy: &Policy,

@@ -30,7 +30,8 @@ use crate::{meta_properties, partition_metadata};
 pub struct Finding {
     /// The file or directory.
     pub path: PathBuf,
-    /// The offsets whose records this replica has lost, or `None` if no records are known to be lost.
+    /// The offsets whose records this replica has lost, or `None` if no records are known to be
+    /// lost.
     pub lost: Option<Range<Offset>>,
     /// A description of the problem, such as "is missing". It is printed after the path.
     pub problem: String,
@@ -56,7 +57,8 @@ pub enum VerifyError {
         "{0} is in use by a running node: stop the node, or run `ottla log verify` without a directory to start a scrub"
     )]
     InUse(PathBuf),
-    /// The journal file, which stores the state of the directory's logs, is unreadable or was written by a later release.
+    /// The journal file, which stores the state of the directory's logs, is unreadable or was
+    /// written by a later release.
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// A file cannot be read.
@@ -87,7 +89,8 @@ fn to_verify_error<E: std::error::Error + Send + Sync + 'static>(
 /// Checks a data directory, or the directory of one log, and passes each finding to `each`.
 ///
 /// # Errors
-/// Returns a [`VerifyError`] if the check cannot be carried out. A damaged file is reported to `each`, and is not an error.
+/// Returns a [`VerifyError`] if the check cannot be carried out. A damaged file is reported to
+/// `each`, and is not an error.
 pub fn directory(
     fs: &Arc<dyn Fs>,
     path: &Path,
@@ -159,8 +162,9 @@ pub fn directory(
 
 type LogStatesByDirName = BTreeMap<String, (LogKey, LogState)>;
 
-/// Reads the partition journal of the data directory `data`. Returns each log's recorded state, keyed by the log's directory name, and a
-/// flag that is true if the journal is intact. If the journal is damaged, states that may be outdated are left out.
+/// Reads the partition journal of the data directory `data`. Returns each log's recorded state,
+/// keyed by the log's directory name, and a flag that is true if the journal is intact. If the
+/// journal is damaged, states that may be outdated are left out.
 fn read_journal(fs: &dyn Fs, data: &Path) -> Result<(LogStatesByDirName, bool), VerifyError> {
     let path = data.join(journal::FILE_NAME);
     let file = match fs.open(&path, OpenMode::Read) {
@@ -219,7 +223,8 @@ impl DirectoryChecker<'_> {
         Ok(())
     }
 
-    /// Reports the file `name` if it is missing or does not match its CRC in `checksums`. Does nothing if no CRC is recorded for the file.
+    /// Reports the file `name` if it is missing or does not match its CRC in `checksums`. Does
+    /// nothing if no CRC is recorded for the file.
     fn check_file_checksum(
         &mut self,
         checksums: &Checksums,
@@ -315,8 +320,9 @@ impl DirectoryChecker<'_> {
         if bases.first().is_none_or(|first| *first > log_start) {
             bases.insert(0, log_start);
         }
-        // If no state is recorded for this log, use the last segment's base offset as the recovery point. This assumes that the earlier
-        // segments are complete, and that only the last segment may end with an unfinished write.
+        // If no state is recorded for this log, use the last segment's base offset as the recovery
+        // point. This assumes that the earlier segments are complete, and that only the last
+        // segment may end with an unfinished write.
         let recovery_point = state
             .map(|state| state.recovery_point)
             .or_else(|| bases.last().copied())
@@ -384,8 +390,9 @@ fn list_segment_files(home: &SegmentDir) -> io::Result<Vec<(Offset, FileKind)>> 
         .collect())
 }
 
-/// Builds a `LogView` for reading a closed log. Its segment files become sealed segments, followed by an empty active segment.
-/// Returns `None` if the files cannot be read, or if the first segment begins above the log start offset in `state`.
+/// Builds a `LogView` for reading a closed log. Its segment files become sealed segments, followed
+/// by an empty active segment. Returns `None` if the files cannot be read, or if the first segment
+/// begins above the log start offset in `state`.
 pub(crate) fn view_of_closed_log(
     fs: &Arc<dyn Fs>,
     dir: PathBuf,

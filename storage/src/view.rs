@@ -1,14 +1,15 @@
 //! The read side of a log.
 //!
-//! A *view* is an immutable, consistent snapshot of a log's start offset, end offset, leader epochs and segments. The writer publishes a
-//! new view after each change, so readers never wait for the writer. A read returns a *file range*, which refers to bytes in a segment
-//! file.
+//! A *view* is an immutable, consistent snapshot of a log's start offset, end offset, leader epochs
+//! and segments. The writer publishes a new view after each change, so readers never wait for the
+//! writer. A read returns a *file range*, which refers to bytes in a segment file.
 //!
-//! - A read must start at an offset in `log_start..=log_end`. It stops at the reader's upper bound, such as the high watermark or the last
-//!   stable offset.
+//! - A read must start at an offset in `log_start..=log_end`. It stops at the reader's upper bound,
+//!   such as the high watermark or the last stable offset.
 //! - A file range holds only whole batches of one segment, and its bytes are never overwritten.
-//! - Invariant S9: a read of a local segment returns only bytes that this process has recently written or verified. A read of records that
-//!   were lost to disk damage fails instead of skipping them.
+//! - Invariant S9: a read of a local segment returns only bytes that this process has recently
+//!   written or verified. A read of records that were lost to disk damage fails instead of skipping
+//!   them.
 
 use std::io;
 use std::ops::{ControlFlow, Range};
@@ -51,14 +52,16 @@ pub struct LogView {
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
     pub(crate) epochs: Arc<EpochCache>,
-    /// The segments in ascending order, ending with the active segment. The list is empty if the log was never written.
+    /// The segments in ascending order, ending with the active segment. The list is empty if the
+    /// log was never written.
     pub(crate) segments: Arc<[Arc<Segment>]>,
     pub(crate) active: ActiveSegmentView,
     pub(crate) transactions: TransactionsView,
-    /// A counter that a truncation of the log increments. A background task, such as a flush, compares the values at its start and at its
-    /// end to detect a truncation in between.
+    /// A counter that a truncation of the log increments. A background task, such as a flush,
+    /// compares the values at its start and at its end to detect a truncation in between.
     pub(crate) generation: u64,
-    /// How many writes the log had started when this view was published. If the log's count is higher now, this view is outdated.
+    /// How many writes the log had started when this view was published. If the log's count is
+    /// higher now, this view is outdated.
     pub(crate) writes: u64,
 }
 
@@ -72,7 +75,8 @@ pub(crate) struct ActiveSegmentView {
     pub(crate) written: RecentWrites,
 }
 
-/// One of the most recently appended batches. A read that starts at its offset needs no index lookup.
+/// One of the most recently appended batches. A read that starts at its offset needs no index
+/// lookup.
 #[derive(Clone, Debug)]
 pub(crate) struct Tail {
     pub(crate) base: Offset,
@@ -83,7 +87,8 @@ pub(crate) struct Tail {
 /// The bounds of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// The maximum number of bytes to return. The first batch may exceed it if `is_one_batch_due` is set. Batches are never split.
+    /// The maximum number of bytes to return. The first batch may exceed it if `is_one_batch_due`
+    /// is set. Batches are never split.
     pub bytes_max: u64,
     /// Only batches whose last offset is below this offset are returned.
     pub upper_bound: Offset,
@@ -120,7 +125,8 @@ pub enum ReadError {
         /// The last lost offset.
         last: Offset,
     },
-    /// A lookup by timestamp has to decompress a batch, and the caller's CPU budget is too small for that.
+    /// A lookup by timestamp has to decompress a batch, and the caller's CPU budget is too small
+    /// for that.
     #[error("the lookup exceeded its limit on decompression work")]
     Longer,
     /// The records of a batch cannot be decoded.
@@ -132,8 +138,8 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// Converts an I/O error such as `EIO` into a `Fault`. Any other error, including a corrupt, short or missing segment file, is returned
-    /// unchanged as `Err(self)`.
+    /// Converts an I/O error such as `EIO` into a `Fault`. Any other error, including a corrupt,
+    /// short or missing segment file, is returned unchanged as `Err(self)`.
     pub(crate) fn try_into_io_fault(self) -> Result<Fault, Self> {
         match self {
             Self::Segment { ref source, .. } if source.is_damage() => Err(self),
@@ -148,14 +154,17 @@ impl ReadError {
 
 /// A byte range of a segment file that holds zero or more whole batches.
 ///
-/// The bytes do not change while this value exists, even if the log is truncated or the file is removed.
+/// The bytes do not change while this value exists, even if the log is truncated or the file is
+/// removed.
 #[derive(Clone, Debug)]
 pub struct FileRange {
-    /// The segment that holds the bytes. While this reference exists, a truncation of the log does not shorten the segment's file.
+    /// The segment that holds the bytes. While this reference exists, a truncation of the log does
+    /// not shorten the segment's file.
     segment: Option<Arc<Segment>>,
     file: Option<Arc<dyn File>>,
     copy: Option<Arc<SegmentCopy>>,
-    /// The base offset of the batch at `position`, from a header that may not be verified yet. `None` if the read began at its upper bound.
+    /// The base offset of the batch at `position`, from a header that may not be verified yet.
+    /// `None` if the read began at its upper bound.
     base: Option<Offset>,
     position: u64,
     len: u64,
@@ -179,31 +188,35 @@ impl FileRange {
         }
     }
 
-    /// Whether the bytes are known to be intact, and may be sent to a reader. Only [`LogView::locate`] returns unchecked ranges.
+    /// Whether the bytes are known to be intact, and may be sent to a reader. Only
+    /// [`LogView::locate`] returns unchecked ranges.
     pub fn is_checked(&self) -> bool {
         self.is_checked
     }
 
-    /// Returns true if the reader has caught up: the read started at the latest append, or had already reached its upper bound.
+    /// Returns true if the reader has caught up: the read started at the latest append, or had
+    /// already reached its upper bound.
     pub fn is_at_tail(&self) -> bool {
         self.is_at_tail
     }
 
-    /// Makes later reads of this range's segment verify CRCs again, even for recently written or verified bytes. Call this if the bytes
-    /// may have been evicted from the page cache, because the copy on the disk may be damaged.
+    /// Makes later reads of this range's segment verify CRCs again, even for recently written or
+    /// verified bytes. Call this if the bytes may have been evicted from the page cache, because
+    /// the copy on the disk may be damaged.
     pub fn distrust(&self) {
         if let Some(segment) = &self.segment {
             segment.verification_cache.invalidate();
         }
     }
 
-    /// The segment file, or `None` if the range is empty. When descriptors are scarce, a small range reopens its file on demand, and
-    /// `File::fd` may return `None`.
+    /// The segment file, or `None` if the range is empty. When descriptors are scarce, a small
+    /// range reopens its file on demand, and `File::fd` may return `None`.
     pub fn file(&self) -> Option<&dyn File> {
         self.file.as_deref()
     }
 
-    /// The bytes at these positions of the file, if they are in memory because they were just appended or verified.
+    /// The bytes at these positions of the file, if they are in memory because they were just
+    /// appended or verified.
     pub fn in_memory(&self, positions: Range<u64>) -> Option<&[u8]> {
         self.copy.as_ref()?.get(positions)
     }
@@ -218,7 +231,8 @@ impl FileRange {
         self.len
     }
 
-    /// Whether the read stopped before its upper bound, either at its size limit or at the end of a segment that is not the last.
+    /// Whether the read stopped before its upper bound, either at its size limit or at the end of a
+    /// segment that is not the last.
     pub fn has_more(&self) -> bool {
         self.has_more
     }
@@ -278,7 +292,8 @@ impl LogReader {
 }
 
 impl LogView {
-    /// The view of a log that was never written and has no files yet. If `leader_epoch` is given, that epoch starts at offset 0.
+    /// The view of a log that was never written and has no files yet. If `leader_epoch` is given,
+    /// that epoch starts at offset 0.
     pub fn unwritten(leader_epoch: Option<LeaderEpoch>) -> Self {
         let start = Offset::ZERO;
         let epochs = leader_epoch.map(|epoch| EpochEntry { epoch, start });
@@ -316,8 +331,8 @@ impl LogView {
         self.log_end
     }
 
-    /// The last stable offset (LSO). Invariant R7: every transaction with records between the log start and the LSO has a commit or abort
-    /// marker below `high_watermark`.
+    /// The last stable offset (LSO). Invariant R7: every transaction with records between the log
+    /// start and the LSO has a commit or abort marker below `high_watermark`.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
         let first = self.transactions.first_unstable;
         first.map_or(high_watermark, |first| {
@@ -361,7 +376,8 @@ impl LogView {
         Ok(aborted.overlapping_range(offset, end))
     }
 
-    /// The offset at which to continue reading after `range`, or `None` if the range is empty. `range` must come from this view.
+    /// The offset at which to continue reading after `range`, or `None` if the range is empty.
+    /// `range` must come from this view.
     ///
     /// # Errors
     /// The range's segment is damaged or cannot be read.
@@ -383,7 +399,8 @@ impl LogView {
             .map_err(|source| segment.on_scan_error(source))
     }
 
-    /// Calls `visit` for each batch header in `range`, until `visit` returns false. `range` must come from this view.
+    /// Calls `visit` for each batch header in `range`, until `visit` returns false. `range` must
+    /// come from this view.
     ///
     /// # Errors
     /// The range's segment is damaged or cannot be read.
@@ -429,8 +446,9 @@ impl LogView {
             .sum()
     }
 
-    /// The number of bytes from the batch that holds `offset` to the end of the log. This method reads the disk only if `offset` is in the
-    /// middle of a segment. If that read fails, the whole segment is counted.
+    /// The number of bytes from the batch that holds `offset` to the end of the log. This method
+    /// reads the disk only if `offset` is in the middle of a segment. If that read fails, the whole
+    /// segment is counted.
     pub fn size_from(&self, offset: Offset) -> u64 {
         let sizes = self.segments.iter().enumerate().map(|(at, segment)| {
             if segment.base() >= offset {
@@ -451,8 +469,8 @@ impl LogView {
             .map_or(self.log_end, |segment| segment.base())
     }
 
-    /// The number of bytes from the batch that holds `offset` to the end of that batch's segment. Returns `None` if the segment has no
-    /// batch at or after `offset`, or cannot be read.
+    /// The number of bytes from the batch that holds `offset` to the end of that batch's segment.
+    /// Returns `None` if the segment has no batch at or after `offset`, or cannot be read.
     pub fn bytes_since(&self, offset: Offset) -> Option<u64> {
         let segment = self.segment_at_index(self.index_of_segment_containing(offset))?;
         let (position, _) = segment.first_batch_at_or_after(offset).ok()??;
@@ -474,11 +492,13 @@ impl LogView {
         })
     }
 
-    /// Tries to open each segment's `.log` file before the file is renamed or removed, so that readers of this view can keep reading. Also
-    /// makes the segments stop using their index files, which are not kept open.
+    /// Tries to open each segment's `.log` file before the file is renamed or removed, so that
+    /// readers of this view can keep reading. Also makes the segments stop using their index files,
+    /// which are not kept open.
     pub(crate) fn open_segment_files_before_rename(&self) {
         for segment in self.segments.iter() {
-            // Ignore a failure to open the file. Reads of this segment then fail with a retriable error.
+            // Ignore a failure to open the file. Reads of this segment then fail with a retriable
+            // error.
             let _ = segment.file();
             segment.prepare_for_unlink(PathState::Lost);
             segment.stop_using_index_files();
@@ -496,7 +516,8 @@ impl LogView {
         }
     }
 
-    /// The position in `segments` of the last segment whose base offset is at most `offset`. Returns 0 if there is no such segment.
+    /// The position in `segments` of the last segment whose base offset is at most `offset`.
+    /// Returns 0 if there is no such segment.
     pub(crate) fn index_of_segment_containing(&self, offset: Offset) -> usize {
         self.segments
             .partition_point(|segment| segment.base() <= offset)
@@ -509,24 +530,27 @@ impl LogView {
             .map_or(self.log_end, |next| next.base())
     }
 
-    /// The leader epoch of the record at `offset`, or `None` if no known epoch starts at or before `offset`.
+    /// The leader epoch of the record at `offset`, or `None` if no known epoch starts at or before
+    /// `offset`.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.epochs.epoch_for_offset(offset)
     }
 
-    /// Returns where the leader epoch `epoch` ends: at the start of the log's next higher epoch, or at the log end offset if `epoch` is the
-    /// latest. Returns `None` if `epoch` is above all epochs of the log.
+    /// Returns where the leader epoch `epoch` ends: at the start of the log's next higher epoch, or
+    /// at the log end offset if `epoch` is the latest. Returns `None` if `epoch` is above all
+    /// epochs of the log.
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> Option<EpochEnd> {
         self.epochs.end_offset_for(epoch, self.log_end)
     }
 
-    /// Returns consecutive batches, starting with the batch that holds `offset`. Stops at `limits` or at the end of the segment.
+    /// Returns consecutive batches, starting with the batch that holds `offset`. Stops at `limits`
+    /// or at the end of the segment.
     ///
     /// The range is empty if the first batch does not fit within `limits`.
     ///
     /// # Errors
-    /// [`ReadError::OutOfRange`], [`ReadError::Lost`], or `ReadError::Segment` if the segment is damaged or cannot be read. A damaged
-    /// segment is also marked for repair.
+    /// [`ReadError::OutOfRange`], [`ReadError::Lost`], or `ReadError::Segment` if the segment is
+    /// damaged or cannot be read. A damaged segment is also marked for repair.
     pub fn read(&self, offset: Offset, limits: ReadLimits) -> Result<FileRange, ReadError> {
         let range = self.locate(offset, limits)?;
         if range.is_checked {
@@ -535,8 +559,9 @@ impl LogView {
         self.verify(offset, range, false)
     }
 
-    /// Like [`LogView::read`], but reads only batch headers and verifies no CRCs. If [`FileRange::is_checked`] is false for the result, the
-    /// caller must pass it to [`LogView::verify`] before sending the bytes to a client.
+    /// Like [`LogView::read`], but reads only batch headers and verifies no CRCs. If
+    /// [`FileRange::is_checked`] is false for the result, the caller must pass it to
+    /// [`LogView::verify`] before sending the bytes to a client.
     ///
     /// # Errors
     /// As [`LogView::read`].
@@ -574,7 +599,8 @@ impl LogView {
         Ok(range)
     }
 
-    /// Returns the end offset and the leader epochs against which the batches of `segment` are verified. `segment` is `self.segments[at]`.
+    /// Returns the end offset and the leader epochs against which the batches of `segment` are
+    /// verified. `segment` is `self.segments[at]`.
     pub(crate) fn expected_segment_contents<'a>(
         &'a self,
         at: usize,
@@ -587,13 +613,15 @@ impl LogView {
         }
     }
 
-    /// Finds the first record whose timestamp is at least `timestamp`. Ignores records below the log start offset.
+    /// Finds the first record whose timestamp is at least `timestamp`. Ignores records below the
+    /// log start offset.
     ///
-    /// `work_max` is the CPU budget for decompressing each batch. One unit is about the cost of decompressing one byte of LZ4.
+    /// `work_max` is the CPU budget for decompressing each batch. One unit is about the cost of
+    /// decompressing one byte of LZ4.
     ///
     /// # Errors
-    /// [`ReadError::Longer`] if a batch exceeds the budget. The search also fails if it reaches lost records, a damaged or unreadable
-    /// segment, or a batch that cannot be decoded.
+    /// [`ReadError::Longer`] if a batch exceeds the budget. The search also fails if it reaches
+    /// lost records, a damaged or unreadable segment, or a batch that cannot be decoded.
     pub fn offset_for_timestamp(
         &self,
         timestamp: WallMillis,
@@ -607,8 +635,8 @@ impl LogView {
             else {
                 continue;
             };
-            // The segment's maximum timestamp is high enough, but its matching records may all be below the log start offset. The search
-            // then continues in the next segment.
+            // The segment's maximum timestamp is high enough, but its matching records may all be
+            // below the log start offset. The search then continues in the next segment.
             let hit = self.find_timestamp_in_segment(at, timestamp.min(max.timestamp), work_max)?;
             if hit.is_some() {
                 return Ok(hit);
@@ -617,10 +645,12 @@ impl LogView {
         Ok(None)
     }
 
-    /// Estimates the timestamp of the first record at or above `offset`. Returns `None` if there is no such record or it has no timestamp.
+    /// Estimates the timestamp of the first record at or above `offset`. Returns `None` if there is
+    /// no such record or it has no timestamp.
     ///
-    /// Only batch headers are read. Within a batch, the result is interpolated between the first and the maximum timestamp. If the header
-    /// does not give the first timestamp, the maximum is returned.
+    /// Only batch headers are read. Within a batch, the result is interpolated between the first
+    /// and the maximum timestamp. If the header does not give the first timestamp, the maximum is
+    /// returned.
     ///
     /// # Errors
     /// A segment is damaged or cannot be read.
@@ -641,8 +671,9 @@ impl LogView {
         Ok(None)
     }
 
-    /// The first offset in `range` that may hold a record for a `read_committed` consumer. Skips empty batches, transaction markers and
-    /// aborted transactions. After skipping 1,000 batches, the search stops and returns the offset that it has reached.
+    /// The first offset in `range` that may hold a record for a `read_committed` consumer. Skips
+    /// empty batches, transaction markers and aborted transactions. After skipping 1,000 batches,
+    /// the search stops and returns the offset that it has reached.
     ///
     /// # Errors
     /// A segment is damaged or cannot be read.
@@ -678,14 +709,16 @@ impl LogView {
         Ok(None)
     }
 
-    /// The first record that has the highest timestamp of the log. Records below the log start do not count.
+    /// The first record that has the highest timestamp of the log. Records below the log start do
+    /// not count.
     ///
     /// # Errors
     /// As [`LogView::offset_for_timestamp`].
     pub fn max_timestamp(&self, work_max: usize) -> Result<Option<TimestampHit>, ReadError> {
         let mut best: Option<(usize, WallMillis)> = None;
-        // Go from the newest segment to the oldest. The oldest segment may contain records below the log start offset, and may then need a
-        // full scan. Visiting it last avoids that scan if a newer segment has a higher timestamp.
+        // Go from the newest segment to the oldest. The oldest segment may contain records below
+        // the log start offset, and may then need a full scan. Visiting it last avoids that scan if
+        // a newer segment has a higher timestamp.
         for at in (self.index_of_segment_containing(self.log_start)..self.segments.len()).rev() {
             self.fail_if_segment_is_lost(at)?;
             let beats_best = |timestamp| best.is_none_or(|(_, best)| best <= timestamp);
@@ -702,8 +735,9 @@ impl LogView {
         })
     }
 
-    /// The highest timestamp in `self.segments[at]`, ignoring records below the log start offset. If the segment's stored maximum belongs
-    /// to an ignored record, this scans the batches from the log start offset on.
+    /// The highest timestamp in `self.segments[at]`, ignoring records below the log start offset.
+    /// If the segment's stored maximum belongs to an ignored record, this scans the batches from
+    /// the log start offset on.
     fn segment_max_timestamp_from_log_start(
         &self,
         at: usize,
@@ -792,7 +826,8 @@ impl LogView {
         Ok(None)
     }
 
-    /// Finds the first record in `batch` whose timestamp satisfies `is_wanted`. Ignores records below the log start offset.
+    /// Finds the first record in `batch` whose timestamp satisfies `is_wanted`. Ignores records
+    /// below the log start offset.
     fn find_timestamp_in_batch(
         &self,
         batch: &BatchView<'_>,
@@ -860,8 +895,9 @@ fn find_read_start(
     segment: VisibleSegment<'_>,
     offset: Offset,
 ) -> Result<(u64, Offset), ScanError> {
-    // An intact segment must have a batch at or after `offset`: that offset is below the segment's end, and the last batch
-    // reaches the end even after compaction. If no batch is found, the segment is therefore corrupt.
+    // An intact segment must have a batch at or after `offset`: that offset is below the segment's
+    // end, and the last batch reaches the end even after compaction. If no batch is found, the
+    // segment is therefore corrupt.
     let found = segment.first_batch_at_or_after(offset)?;
     let (position, header) = found.ok_or(ScanError::Corrupt {
         position: segment.size,
@@ -869,8 +905,9 @@ fn find_read_start(
     Ok((position, header.base_offset()))
 }
 
-/// Returns the range of whole batches that begins at the byte position `start` and fits `limits`. `upper_bound` is the offset at which the
-/// read must stop, or `None` if the read may continue to the end of this segment.
+/// Returns the range of whole batches that begins at the byte position `start` and fits `limits`.
+/// `upper_bound` is the offset at which the read must stop, or `None` if the read may continue to
+/// the end of this segment.
 fn file_range_from_position(
     visible: VisibleSegment<'_>,
     start: u64,
@@ -907,8 +944,9 @@ fn file_range_from_position(
     })
 }
 
-/// Returns the total size of as many whole batches as fit in `limits.bytes_max`, counting from the byte position `start`. If
-/// `limits.is_one_batch_due` is set, the first batch is included even if it does not fit.
+/// Returns the total size of as many whole batches as fit in `limits.bytes_max`, counting from the
+/// byte position `start`. If `limits.is_one_batch_due` is set, the first batch is included even if
+/// it does not fit.
 fn size_within_limit(
     visible: VisibleSegment<'_>,
     start: u64,

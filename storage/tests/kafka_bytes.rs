@@ -1,7 +1,8 @@
-//! Compatibility tests with bytes that Kafka 4.4.0's own classes wrote. ottla must read them and, where possible, write the same bytes.
+//! Compatibility tests with bytes that Kafka 4.4.0's own classes wrote. ottla must read them and,
+//! where possible, write the same bytes.
 //!
-//! `MemoryRecordsBuilder` wrote the batches, `ProducerStateManager` wrote the producer snapshot, and `OffsetIndex` and `TimeIndex` wrote
-//! the indexes.
+//! `MemoryRecordsBuilder` wrote the batches, `ProducerStateManager` wrote the producer snapshot,
+//! and `OffsetIndex` and `TimeIndex` wrote the indexes.
 
 #![allow(clippy::unwrap_used, reason = "a test may fail by panicking")]
 
@@ -84,7 +85,8 @@ const COMPRESSIBLE_VALUE: &[u8] = b"the same words, the same words, the same wor
 const RECORD_HEADERS: &[(&[u8], Option<&[u8]>)] =
     &[(b"h", Some(b"a")), (b"h", None), (b"", Some(b""))];
 
-/// The three records that Kafka encoded in each of this file's batch constants, except `COMMIT_MARKER_BATCH`.
+/// The three records that Kafka encoded in each of this file's batch constants, except
+/// `COMMIT_MARKER_BATCH`.
 fn sample_records() -> [NewRecord<'static>; 3] {
     let key = Some(b"key-1".as_slice());
     let value = Some(b"value-1".as_slice());
@@ -177,7 +179,8 @@ fn batches_are_written_as_the_java_client_writes_them() {
         view.header().attributes().timestamp_type(),
         TimestampType::LogAppendTime
     );
-    // Two compressors may encode the same input differently, so compare the compressed batches by their decompressed records.
+    // Two compressors may encode the same input differently, so compare the compressed batches by
+    // their decompressed records.
     for (text, codec) in [GZIP_BATCH, SNAPPY_BATCH, LZ4_BATCH, ZSTD_BATCH]
         .into_iter()
         .zip(&Compression::ALL[1..])
@@ -215,7 +218,8 @@ fn a_transaction_marker_matches_kafkas_bytes() {
     assert_eq!(bytes, unhex(COMMIT_MARKER_BATCH));
 }
 
-/// The snapshot has three producers: one without a transaction, one with an open transaction, and one that has only a marker.
+/// The snapshot has three producers: one without a transaction, one with an open transaction, and
+/// one that has only a marker.
 #[test]
 fn a_producer_snapshot_matches_kafkas_bytes() {
     let bytes = unhex(PRODUCER_SNAPSHOT);

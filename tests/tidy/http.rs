@@ -1,10 +1,12 @@
-//! One file builds the HTTP clients, so that every outgoing request has a `User-Agent` and ottla's rules for TLS and proxies.
+//! One file builds the HTTP clients, so that every outgoing request has a `User-Agent` and ottla's
+//! rules for TLS and proxies.
 
 use super::{assert_none, is_test_file, sources, unwrapped};
 
 const OWNER: &str = "src/security/http.rs";
 
-/// The ways to get a client from the libraries. They count only in files that name such a library, because Kafka's client has the same name.
+/// The ways to get a client from the libraries. They count only in files that name such a library,
+/// because Kafka's client has the same name.
 const WORDS: &[&str] = &[
     "Client::builder",
     "Client::new",

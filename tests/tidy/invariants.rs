@@ -1,4 +1,5 @@
-//! A test cites each invariant, and the pages that lead a reader into the code name functions that exist.
+//! A test cites each invariant, and the pages that lead a reader into the code name functions that
+//! exist.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,7 +9,8 @@ use super::{EVERYWHERE, assert_none, is_test_file, production_part, root, source
 
 const PAGE: &str = "docs/internals/invariants.md";
 
-/// A label is a capital letter and a number. Every letter counts, so a new area of invariants needs no change here.
+/// A label is a capital letter and a number. Every letter counts, so a new area of invariants needs
+/// no change here.
 fn is_label(word: &str) -> bool {
     let number = word.strip_prefix(|it: char| it.is_ascii_uppercase());
     number.is_some_and(|it| it.parse::<u8>().is_ok())
@@ -70,7 +72,8 @@ fn has_item(code: &str, name: &str) -> bool {
     code.contains(&format!("fn {name}(")) || code.contains(&format!("fn {name}<"))
 }
 
-/// What `line` names in backticks and the sources lack. A Rust name belongs to the last file before it.
+/// What `line` names in backticks and the sources lack. A Rust name belongs to the last file before
+/// it.
 fn missing_items(line: &str) -> Vec<String> {
     let mut missing = Vec::new();
     let mut code = None;

@@ -1,5 +1,6 @@
-//! Only `src/platform` makes calls that differ between Linux and macOS. The proof `install/compiles-for-macos` finds the calls
-//! that macOS lacks, and this rule also finds those that compile there and behave differently.
+//! Only `src/platform` makes calls that differ between Linux and macOS. The proof
+//! `install/compiles-for-macos` finds the calls that macOS lacks, and this rule also finds those
+//! that compile there and behave differently.
 
 use super::{assert_none, code_lines, is_test_file, production_part, sources};
 

@@ -1,4 +1,5 @@
-//! Every problem code has a test that raises and cures it. `tests/whole/reference` checks its entry in the manual.
+//! Every problem code has a test that raises and cures it. `tests/whole/reference` checks its entry
+//! in the manual.
 
 use ottla_telemetry::problems::Code;
 

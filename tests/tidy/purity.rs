@@ -1,7 +1,9 @@
-//! A file that calls itself pure decides and never acts: it uses no runtime, no I/O, no clock and no randomness.
+//! A file that calls itself pure decides and never acts: it uses no runtime, no I/O, no clock and
+//! no randomness.
 //!
-//! A file makes that claim in its opening comment, with "pure" in the first paragraph or with a sentence that begins with "Pure". The
-//! claim covers the file's submodules, except those that say "Not pure".
+//! A file makes that claim in its opening comment, with "pure" in the first paragraph or with a
+//! sentence that begins with "Pure". The claim covers the file's submodules, except those that say
+//! "Not pure".
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -71,7 +73,8 @@ fn a_claim_covers_the_submodules() {
     }
 }
 
-/// The impure words in a line of code, including those that a group such as `std::{fmt, fs}` abbreviates.
+/// The impure words in a line of code, including those that a group such as `std::{fmt, fs}`
+/// abbreviates.
 fn impure_words(line: &str) -> Vec<&'static str> {
     // A pure function may be given a time of this type.
     let line = line.replace("tokio::time::Instant;", "");

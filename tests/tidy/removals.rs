@@ -1,6 +1,7 @@
 //! R11: only the judge's executor removes records (decision 0042).
 //!
-//! Clippy rejects the calls that `clippy.toml` lists. These tests keep that list complete, and keep other files from silencing it.
+//! Clippy rejects the calls that `clippy.toml` lists. These tests keep that list complete, and keep
+//! other files from silencing it.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 

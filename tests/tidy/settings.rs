@@ -1,7 +1,7 @@
 //! The tables of settings tell the truth about which settings ottla reads.
 //!
-//! The dead-code lint reports a private constant that nothing reads. These tests cover what it cannot see: public constants, and
-//! settings that are declared unused.
+//! The dead-code lint reports a private constant that nothing reads. These tests cover what it
+//! cannot see: public constants, and settings that are declared unused.
 
 use std::collections::BTreeSet;
 
@@ -114,7 +114,8 @@ fn constants_are_public_only_if_another_crate_reads_them() {
     assert_none("public constants that no other crate reads", &found);
 }
 
-/// A node said of `security.inter.broker.protocol` that it has no effect, and chose the listener between brokers by it.
+/// A node said of `security.inter.broker.protocol` that it has no effect, and chose the listener
+/// between brokers by it.
 #[test]
 fn settings_are_called_used_if_somebody_reads_them() {
     let code = code(|path| !is_table(path) && !NOT_READERS.contains(&path));

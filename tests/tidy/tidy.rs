@@ -1,9 +1,12 @@
 //! The repository checks itself: what a reader may rely on and no compiler guards.
 //!
 //! - Pure files stay pure, and `storage/` and `raft/` stay apart.
-//! - The modules of the top crate import each other in one direction, and only one module computes leader epochs.
-//! - Every source file says what it is for, and the code map names every crate and every module of the top one.
-//! - Every invariant is cited by a test, and the owners and the reading paths name functions that exist.
+//! - The modules of the top crate import each other in one direction, and only one module computes
+//!   leader epochs.
+//! - Every source file says what it is for, and the code map names every crate and every module of
+//!   the top one.
+//! - Every invariant is cited by a test, and the owners and the reading paths name functions that
+//!   exist.
 //! - What the manual promises is shown by tests that exist.
 //! - A setting that is called used is read somewhere, and one that is called unused is not.
 //! - Packages hold what a build needs and nothing else.
@@ -33,7 +36,8 @@ const EVERYWHERE: &[&str] = &[
     "build.rs", "src", "storage", "raft", "jepsen", "tests", "benches", "fuzz",
 ];
 
-/// Whether builds or proofs write this directory. A `target` beside a `target.rs` holds that module's sources instead.
+/// Whether builds or proofs write this directory. A `target` beside a `target.rs` holds that
+/// module's sources instead.
 fn is_output(dir: &Path) -> bool {
     let is_module = dir.with_extension("rs").is_file();
     dir.ends_with(".work") || dir.ends_with("target") && !is_module
@@ -76,7 +80,8 @@ fn a_missing_directory_fails_the_check() {
     sources(&["src/moved"]);
 }
 
-/// Pairs each line with whether it belongs to a `#[cfg(test)] mod NAME { ... }`, which rustfmt closes in the first column.
+/// Pairs each line with whether it belongs to a `#[cfg(test)] mod NAME { ... }`, which rustfmt
+/// closes in the first column.
 fn lines_with_test_flag(text: &str) -> impl Iterator<Item = (&str, bool)> {
     let mut previous = "";
     let mut is_inside = false;
@@ -138,14 +143,16 @@ fn storage_and_raft_never_meet() {
     assert_none("storage/ and raft/ meet", &found);
 }
 
-/// The code of a file without its tests and comments, on one line, with chains of methods joined again.
+/// The code of a file without its tests and comments, on one line, with chains of methods joined
+/// again.
 fn unwrapped(text: &str) -> String {
     let text = production_part(text);
     let lines: Vec<_> = code_lines(&text).map(|(_, line)| line.trim()).collect();
     lines.join(" ").replace(" .", ".")
 }
 
-/// The modules of the top crate from the bottom up, each with the modules that it may import. `ottla_cli` is the command line's crate.
+/// The modules of the top crate from the bottom up, each with the modules that it may import.
+/// `ottla_cli` is the command line's crate.
 const IMPORTS: &[(&str, &str)] = &[
     ("ottla_cli", ""),
     ("checkup", ""),
@@ -158,7 +165,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("cli", "ottla_cli monitor node offline"),
 ];
 
-/// The first segments of the paths in `code` that begin with `prefix`, including each member of a group in braces.
+/// The first segments of the paths in `code` that begin with `prefix`, including each member of a
+/// group in braces.
 fn names_after<'a>(prefix: &str, code: &'a str) -> Vec<&'a str> {
     let name = |text: &'a str| {
         let mut words = text
@@ -286,7 +294,8 @@ fn the_code_map_names_every_file() {
     let map = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
     let mut missing = Vec::new();
     for path in sources(&["src", "storage", "raft", "jepsen"]).into_keys() {
-        // A directory that the map names speaks for the files in it, except for `src` and the top crate.
+        // A directory that the map names speaks for the files in it, except for `src` and the top
+        // crate.
         let named_by_its_directory = Path::new(&path)
             .ancestors()
             .skip(1)
@@ -304,7 +313,8 @@ fn the_code_map_names_every_file() {
     assert_none("files that ARCHITECTURE.md does not name", &missing);
 }
 
-/// Each promise of tests/guarantees.md names what shows it: a proof below tests/proofs, or a test by its file and its name.
+/// Each promise of tests/guarantees.md names what shows it: a proof below tests/proofs, or a test
+/// by its file and its name.
 #[test]
 fn what_the_manual_promises_is_shown_by_tests_that_exist() {
     let page = fs::read_to_string(root().join("tests/guarantees.md")).unwrap();
@@ -384,7 +394,8 @@ fn packages_hold_what_a_build_needs() {
     assert_none("files that no build needs are packaged", &strays);
 }
 
-/// rustfmt silently skips a statement with a string that does not fit, and such a statement shows as a long line.
+/// rustfmt silently skips a statement with a string that does not fit, and such a statement shows
+/// as a long line.
 #[test]
 fn no_line_of_code_is_wider_than_140_columns() {
     let mut found = Vec::new();

@@ -1,4 +1,5 @@
-//! Three nodes as real processes: they find each other, agree on what there is, and miss one that dies.
+//! Three nodes as real processes: they find each other, agree on what there is, and miss one that
+//! dies.
 
 mod bootstrap;
 mod controllers;

@@ -1,4 +1,5 @@
-//! Real nodes refuse the combinations that docs/combinations.md lists, and accept the other pairs of topic features.
+//! Real nodes refuse the combinations that docs/combinations.md lists, and accept the other pairs
+//! of topic features.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,7 +18,8 @@ const TIERED: &str = "remote.storage.enable=true";
 const COMPACTED: &str = "cleanup.policy=compact";
 const INTERNAL: &str = "__consumer_offsets";
 
-/// The features that a setting turns on: the name in the table, a topic that has only this feature, and the setting.
+/// The features that a setting turns on: the name in the table, a topic that has only this feature,
+/// and the setting.
 const SETTINGS: [(&str, &str, &str); 7] = [
     ("tiered storage", "tiered", TIERED),
     ("compaction", "compacted", COMPACTED),
@@ -140,12 +142,14 @@ fn exactly_the_listed_combinations_are_refused() {
     pairs_of_settings(&mut table, &lab);
     defaults(&mut table);
     unfinished_restore(&mut table);
-    // An import takes Kafka's directories instead of a running node, so `import.rs` tests this refusal.
+    // An import takes Kafka's directories instead of a running node, so `import.rs` tests this
+    // refusal.
     let untried = table.listed.difference(&table.refused).collect::<Vec<_>>();
     assert_eq!(untried, [&pair("import", "tiered storage")]);
 }
 
-/// Tries each pair in both orders, with `CreateTopics`, `AlterConfigs` and `IncrementalAlterConfigs`.
+/// Tries each pair in both orders, with `CreateTopics`, `AlterConfigs` and
+/// `IncrementalAlterConfigs`.
 fn pairs_of_settings(table: &mut Table, lab: &Lab) {
     for (one, stem, first) in SETTINGS {
         let others = SETTINGS.into_iter().filter(|it| it.0 != one);
@@ -192,7 +196,8 @@ fn replace_settings(lab: &Lab, topic: &str, settings: [&str; 2]) -> ErrorCode {
         .call(2, &request, |it| it.responses[0].error_code)
 }
 
-/// A default could turn to compaction under a tiered topic, which silently stopped that topic's retention.
+/// A default could turn to compaction under a tiered topic, which silently stopped that topic's
+/// retention.
 fn defaults(table: &mut Table) {
     for scope in ["", "--id 1"] {
         let lab = node();

@@ -1,4 +1,5 @@
-//! One node that stays alive and is wrong (decisions 0044 and 0045). The tests use partition 0 of the topic `t`.
+//! One node that stays alive and is wrong (decisions 0044 and 0045). The tests use partition 0 of
+//! the topic `t`.
 
 mod clocks;
 mod identity;

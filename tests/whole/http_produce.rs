@@ -1,4 +1,5 @@
-//! Producing over HTTP on real nodes. The tables beside the code cover the formats and the verdicts.
+//! Producing over HTTP on real nodes. The tables beside the code cover the formats and the
+//! verdicts.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -302,7 +303,8 @@ fn a_topic_whose_creation_is_delayed_is_not_called_missing() {
     assert_refused(&post(&lab, "/topics/second", "", "v"), 50302, "not ready");
 }
 
-/// The schema of a refused request stayed in the registry, where it made the corrected one incompatible.
+/// The schema of a refused request stayed in the registry, where it made the corrected one
+/// incompatible.
 #[test]
 fn a_refused_request_creates_no_topic_and_registers_no_schema() {
     let lab = Lab::with(&["num.partitions=2"]);

@@ -1,4 +1,5 @@
-//! `ottla import kafka` on directories that the tests write in Kafka's formats. The proof `migration/import` uses Kafka itself.
+//! `ottla import kafka` on directories that the tests write in Kafka's formats. The proof
+//! `migration/import` uses Kafka itself.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -251,7 +252,8 @@ fn three_nodes_begin_only_with_the_same_metadata_and_the_longest_log_leads() {
     assert!(lab.run("topic describe orders", "").contains("123456"));
 }
 
-/// The emptied logs have no leader epoch, so the stale log once ranked higher, and its offsets were given out again.
+/// The emptied logs have no leader epoch, so the stale log once ranked higher, and its offsets were
+/// given out again.
 #[test]
 fn a_stale_replica_does_not_lead_a_partition_that_retention_has_emptied() {
     let mut lab = Lab::three();

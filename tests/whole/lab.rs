@@ -40,8 +40,8 @@ pub(crate) struct Lab {
     pub(crate) commands: Vec<NodeCommand>,
     /// The quorum addresses of a cluster. A node that is alone has none.
     pub(crate) quorum: Vec<SocketAddr>,
-    /// The client address of a node that is alone. It stays the same over restarts, so that running clients find
-    /// the node again. The nodes of a cluster get a new port at each start.
+    /// The client address of a node that is alone. It stays the same over restarts, so that running
+    /// clients find the node again. The nodes of a cluster get a new port at each start.
     alone: Option<SocketAddr>,
     /// The `--listen` and `--config` flags that all nodes get.
     flags: Vec<String>,
@@ -66,7 +66,8 @@ impl Lab {
         lab
     }
 
-    /// Running nodes inside this process, for a test that only acts as their client. They have no log and cannot be killed.
+    /// Running nodes inside this process, for a test that only acts as their client. They have no
+    /// log and cannot be killed.
     pub(crate) fn embedded(cluster: &Builder) -> Self {
         let mut lab = Self::new(None, &[]);
         lab.embedded = Some(cluster.start().unwrap());
@@ -116,7 +117,8 @@ impl Lab {
         lab
     }
 
-    /// Gives every node one listener of `protocol` and these settings. `{}` in a setting is the lab's directory.
+    /// Gives every node one listener of `protocol` and these settings. `{}` in a setting is the
+    /// lab's directory.
     fn configure(&mut self, protocol: &str, settings: &[&str]) {
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let listen = format!("{protocol}://{}", self.alone.unwrap_or(any_port));
@@ -166,8 +168,8 @@ impl Lab {
         command.arguments(["--id", &id.to_string(), "--peers", peers])
     }
 
-    /// Starts all nodes, or restarts them on their data, with one listener of `protocol` and these settings.
-    /// `{}` in a setting is the lab's directory.
+    /// Starts all nodes, or restarts them on their data, with one listener of `protocol` and these
+    /// settings. `{}` in a setting is the lab's directory.
     pub(crate) fn listen(&mut self, protocol: &str, settings: &[&str]) {
         for id in self.running() {
             self.stop(id);
@@ -311,7 +313,8 @@ pub(crate) fn at(id: i32) -> usize {
     usize::try_from(id - 1).unwrap()
 }
 
-/// An address where nobody listens. No other test gets it, and the kernel gives its port to no other socket.
+/// An address where nobody listens. No other test gets it, and the kernel gives its port to no
+/// other socket.
 pub(crate) fn free_address() -> SocketAddr {
     port::free_address().unwrap()
 }

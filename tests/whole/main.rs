@@ -1,7 +1,8 @@
 //! Tests of the whole product: real processes, real sockets and real files.
 //!
-//! They are one binary, so that the library is linked once. `cargo test --test whole cluster::` runs one module.
-//! All tests share a process: a test that changes process-wide state must use [`lab::in_own_process`].
+//! They are one binary, so that the library is linked once. `cargo test --test whole cluster::`
+//! runs one module. All tests share a process: a test that changes process-wide state must use
+//! [`lab::in_own_process`].
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,5 @@
-//! Mirrors between two ottla clusters. The proofs in `tests/proofs/migration` have Kafka as the source.
+//! Mirrors between two ottla clusters. The proofs in `tests/proofs/migration` have Kafka as the
+//! source.
 
 mod access;
 mod complete;

@@ -1,4 +1,5 @@
-//! The fallbacks for the calls of Linux. `OTTLA_PORTABLE=1 cargo test --test whole` runs the other tests with them too.
+//! The fallbacks for the calls of Linux. `OTTLA_PORTABLE=1 cargo test --test whole` runs the other
+//! tests with them too.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -36,7 +37,8 @@ fn a_portable_node_sends_large_records_and_stops_when_its_parent_is_killed() {
     });
 }
 
-/// The node woke its accept threads by shutting their sockets down, which only Linux allows. So it never stopped.
+/// The node woke its accept threads by shutting their sockets down, which only Linux allows. So it
+/// never stopped.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_node_stops_although_a_listening_socket_cannot_be_shut_down() {

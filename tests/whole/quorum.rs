@@ -1,6 +1,8 @@
-//! The quorum over real sockets and real files: how nodes find each other, and what a wiped disk may not do.
+//! The quorum over real sockets and real files: how nodes find each other, and what a wiped disk
+//! may not do.
 //!
-//! Each node runs on a thread and runtime of its own, as in the process; a crash is the end of its runtime.
+//! Each node runs on a thread and runtime of its own, as in the process; a crash is the end of its
+//! runtime.
 
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;

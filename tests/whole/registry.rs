@@ -1,4 +1,5 @@
-//! The schema registry on real nodes, together with the other features. The crate's own tests cover the REST API.
+//! The schema registry on real nodes, together with the other features. The crate's own tests cover
+//! the REST API.
 
 mod access;
 mod life;

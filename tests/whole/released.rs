@@ -157,7 +157,8 @@ fn steps(text: &str, section: &str) -> Vec<Step> {
     steps
 }
 
-/// Removes the fields that are not expected, and the settings that topics inherit. A later release may have more of both.
+/// Removes the fields that are not expected, and the settings that topics inherit. A later release
+/// may have more of both.
 fn keep_comparable(found: &mut Value, expected: &Value) {
     match (found, expected) {
         (Value::Object(fields), Value::Object(expected)) => {

@@ -1,4 +1,5 @@
-//! Damaged logs on whole nodes: the scrubber finds the damage, other replicas repair it, and what none of them has is named.
+//! Damaged logs on whole nodes: the scrubber finds the damage, other replicas repair it, and what
+//! none of them has is named.
 //!
 //! The tests use partition 0 of the topic `t`. This file writes, damages and inspects it.
 
@@ -61,7 +62,8 @@ fn shown(lab: &Lab, node: i32) -> Option<Shown> {
     })
 }
 
-/// Waits until all running nodes show a leader and exactly these replicas in sync, and returns the leader.
+/// Waits until all running nodes show a leader and exactly these replicas in sync, and returns the
+/// leader.
 #[track_caller]
 pub(crate) fn until_in_sync(lab: &Lab, replicas: &[i32]) -> i32 {
     let mut leader = -1;
@@ -144,7 +146,8 @@ fn stored(lab: &Lab, node: i32) -> Vec<u8> {
         .collect()
 }
 
-/// Flips one bit in the value of each of these records. The node must be stopped, because it trusts what it has just written.
+/// Flips one bit in the value of each of these records. The node must be stopped, because it trusts
+/// what it has just written.
 pub(crate) fn damage(lab: &Lab, node: i32, offsets: &[i64]) {
     let mut count = 0;
     for path in segments(lab, node) {

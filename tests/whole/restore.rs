@@ -232,7 +232,8 @@ fn another_backup_than_the_newest_is_taken_only_by_its_id() {
     );
 }
 
-/// The store was written at feature level 11, and is never written again. It has a tiered topic, a plain one, and an encrypted user.
+/// The store was written at feature level 11, and is never written again. It has a tiered topic, a
+/// plain one, and an encrypted user.
 #[test]
 fn the_objects_of_format_version_1_stay_readable() {
     let mut lab = Lab::alone();

@@ -1,4 +1,5 @@
-//! Object stores with the habits of real ones. Every test gives keys and a loopback endpoint, so nothing asks a cloud.
+//! Object stores with the habits of real ones. Every test gives keys and a loopback endpoint, so
+//! nothing asks a cloud.
 
 mod bucket;
 mod environment;

@@ -288,7 +288,8 @@ fn t4_a_recovered_node_whose_log_is_stale_too_continues_behind_the_uploads() {
     recover_with_stale("");
 }
 
-/// Puts a part of the data directory back to its state before an upload and a sweep, and recovers the quorum.
+/// Puts a part of the data directory back to its state before an upload and a sweep, and recovers
+/// the quorum.
 fn recover_with_stale(part: &str) {
     let mut lab = Lab::with(&SETTINGS);
     create(&lab, &[1], &ALL_REMOTE);

@@ -150,7 +150,8 @@ impl SimDisk {
         self.lock().faults.is_next_start_failing = true;
     }
 
-    /// Files can grow by `bytes` in all before writes answer "no space left"; `None` lifts the limit.
+    /// Files can grow by `bytes` in all before writes answer "no space left"; `None` lifts the
+    /// limit.
     pub fn limit_space(&self, bytes: Option<u64>) {
         self.lock().faults.space_left = bytes;
     }

@@ -46,7 +46,8 @@ enum Command {
         /// Some of what is written is durable before its sync, in no order
         #[arg(long)]
         write_back: bool,
-        /// Listen here for other nodes and pass their calls on to the same port of 127.0.0.2, as the orders on stdin say
+        /// Listen here for other nodes and pass their calls on to the same port of 127.0.0.2, as
+        /// the orders on stdin say
         #[arg(long, value_name = "HOST:PORT")]
         relay: Option<SocketAddr>,
         /// What `ottla` is told, for example `node start --data LIVE/data`.
@@ -58,18 +59,22 @@ enum Command {
         #[command(flatten)]
         disk: DiskArguments,
     },
-    /// Run a workload under faults and judge it. Exit code 0: valid, 1: not, 2: it could not be run, 3: inconclusive.
+    /// Run a workload under faults and judge it. Exit code 0: valid, 1: not, 2: it could not be
+    /// run, 3: inconclusive.
     #[command(alias = "w1")]
     Run(RunArguments),
-    /// Give one node each fault in each role, as root. Exit code 0: all cells passed, 1: not, 2: it could not be run.
+    /// Give one node each fault in each role, as root. Exit code 0: all cells passed, 1: not, 2: it
+    /// could not be run.
     Sweep(fault::Sweep),
     /// Say what scenarios there are.
     List,
     /// Run histories of a simulated cluster and judge each. Exit code 0: all valid, 1: not.
     Sim(SimArguments),
-    /// Run histories of tiered storage and backups over a store that fails and lies. Exit code 0: all valid, 1: not.
+    /// Run histories of tiered storage and backups over a store that fails and lies. Exit code 0:
+    /// all valid, 1: not.
     Tiering(SimArguments),
-    /// Run histories of a simulated cluster whose disks also damage files. Exit code 0: all valid, 1: not.
+    /// Run histories of a simulated cluster whose disks also damage files. Exit code 0: all valid,
+    /// 1: not.
     Disks(SimArguments),
     /// Run histories of simulated consumer groups and judge each. Exit code 0: all valid, 1: not.
     Groups(SimArguments),
@@ -77,10 +82,12 @@ enum Command {
     Queues(SimArguments),
     /// Run histories of simulated transactions and judge each. Exit code 0: all valid, 1: not.
     Transactions(SimArguments),
-    /// Drive many consumer groups as the orders on stdin say: find, join, hold SECONDS, lose NODE, back, check.
+    /// Drive many consumer groups as the orders on stdin say: find, join, hold SECONDS, lose NODE,
+    /// back, check.
     GroupsLoad(GroupsLoadArguments),
-    /// Judge a history again, by the rules of its workload: `*.edn` or `*.jsonl`. It holds what clients saw, not what a run has met nor
-    /// what replicas hold. Exit code 0: valid, 1: not, 2: it could not be read, 3: inconclusive.
+    /// Judge a history again, by the rules of its workload: `*.edn` or `*.jsonl`. It holds what
+    /// clients saw, not what a run has met nor what replicas hold. Exit code 0: valid, 1: not, 2:
+    /// it could not be read, 3: inconclusive.
     Check {
         /// The file.
         history: PathBuf,
@@ -95,7 +102,8 @@ enum Command {
 
 #[derive(Subcommand)]
 enum RunCommand {
-    /// Play the life of a cluster with a store and a standby. Exit code 0: all lifetimes are valid, 1: not, 2: they could not be run.
+    /// Play the life of a cluster with a store and a standby. Exit code 0: all lifetimes are valid,
+    /// 1: not, 2: they could not be run.
     Lifetime(Box<fault::Lifetime>),
 }
 
@@ -107,7 +115,8 @@ struct RunArguments {
     /// What is done: a name of `ottla-fault list`, or random
     #[arg(default_value = fault::scenario::RANDOM)]
     scenario: String,
-    /// What clients do: log (sends and polls), transactions, copy (an exactly-once copy through three groups), queue (a share group)
+    /// What clients do: log (sends and polls), transactions, copy (an exactly-once copy through
+    /// three groups), queue (a share group)
     #[arg(long, default_value = "log")]
     workload: Workload,
     /// How many nodes
@@ -119,7 +128,8 @@ struct RunArguments {
     /// Operations a second, all clients together
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// What may happen in random: kill, pause, cut, loss, delay, calls, power, disk, clock, maintenance, move, upgrade, damage [default: all]
+    /// What may happen in random: kill, pause, cut, loss, delay, calls, power, disk, clock,
+    /// maintenance, move, upgrade, damage [default: all]
     #[arg(long, value_delimiter = ',')]
     faults: Option<Vec<Fault>>,
     /// Repeats the choices of a run, not what comes of them [default: a new one, which is printed]
@@ -137,7 +147,8 @@ struct RunArguments {
     /// Client threads [default: 100 for log, 20 for transactions, 10 for copy, 40 for queue]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     workers: Option<u64>,
-    /// How links are cut: namespaces (root), proxies, or plain for no cuts [default: what is needed and allowed]
+    /// How links are cut: namespaces (root), proxies, or plain for no cuts
+    /// [default: what is needed and allowed]
     #[arg(long)]
     network: Option<NetworkKind>,
     /// A setting of all nodes (repeatable)
@@ -146,10 +157,12 @@ struct RunArguments {
     /// Use TLS on every port, SCRAM for clients, a shared secret for nodes, and ACLs
     #[arg(long)]
     secure: bool,
-    /// Keep the nodes' default timeouts. Faults then last longer, because they follow the brokers' session
+    /// Keep the nodes' default timeouts. Faults then last longer, because they follow the brokers'
+    /// session
     #[arg(long)]
     default_timeouts: bool,
-    /// Run this program with further clients during the faults, and add its verdict to the report (see jepsen/README.md)
+    /// Run this program with further clients during the faults, and add its verdict to the report
+    /// (see jepsen/README.md)
     #[arg(long, value_name = "PROGRAM", conflicts_with = "secure")]
     beside: Option<PathBuf>,
     /// The program to run [default: `ottla` beside this one]

@@ -1,4 +1,5 @@
-//! Checks the invariants of a running cluster. Clients notice a broken one only if the right nodes fail right after it.
+//! Checks the invariants of a running cluster. Clients notice a broken one only if the right nodes
+//! fail right after it.
 //!
 //! - The metadata log is read from the nodes' disks, and each entry is checked ([`metadata`]).
 //! - R4: a replica in the ISR or ELR has every record that a client saw acknowledged or has read.
@@ -161,7 +162,8 @@ impl Audit {
                 .brokers()
                 .find(node)
                 .map(|one| one.epoch);
-            // A damaged replica stays eligible until it has found the damage and has told the controller.
+            // A damaged replica stays eligible until it has found the damage and has told the
+            // controller.
             let is_intact = self.cluster.borrow().damaged != Some(node.get());
             if is_intact
                 && metadata.is_some()

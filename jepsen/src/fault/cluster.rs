@@ -3,7 +3,8 @@
 //! - A node's output goes to `node-N.log` of the run's directory, over all its restarts.
 //! - A node that exits without being killed is a finding, unless its disk was made to fail or it
 //!   was decommissioned. The harness restarts it so that the run continues.
-//! - On a lossy disk a node that is killed keeps its page cache, and one that loses its power does not.
+//! - On a lossy disk a node that is killed keeps its page cache, and one that loses its power does
+//!   not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
@@ -48,7 +49,8 @@ pub(super) struct ClusterOptions {
     /// Whether there is one more node, which runs only while a scenario has it join.
     pub(super) has_spare: bool,
     pub(super) network: NetworkKind,
-    /// `ottla-fault` of the same build as `program`: nodes run on disks that lose what was not synced.
+    /// `ottla-fault` of the same build as `program`: nodes run on disks that lose what was not
+    /// synced.
     pub(super) lossy: Option<PathBuf>,
     /// Whether the nodes on lossy disks run behind a [`relay`].
     pub(super) has_relays: bool,
@@ -221,7 +223,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Finishes the rebuild of a lossy disk that a kill may have interrupted, so that an offline command finds the node's files.
+    /// Finishes the rebuild of a lossy disk that a kill may have interrupted, so that an offline
+    /// command finds the node's files.
     pub(super) fn settle_disk(&self, id: i32) -> Result<()> {
         let dir = &self.options.dir;
         if durable_dir(dir, id).exists() {
@@ -230,7 +233,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a process that has the disk and the address of `id`, and calls itself node `identity`.
+    /// Starts a process that has the disk and the address of `id`, and calls itself node
+    /// `identity`.
     fn start_as(&mut self, id: i32, identity: i32) -> Result<()> {
         if !self.has_ended(id)? {
             return Ok(());
@@ -389,7 +393,8 @@ impl Cluster {
         remove_dir(&data_dir(&self.options.dir, id))
     }
 
-    /// Damages some files of a node that is down, and returns what was done. A lossy disk adopts the damage at the next start.
+    /// Damages some files of a node that is down, and returns what was done. A lossy disk adopts
+    /// the damage at the next start.
     pub(super) fn damage(
         &mut self,
         id: i32,

@@ -1,7 +1,7 @@
 //! The program of `--beside`: further clients that work during a run and judge their own results.
 //!
-//! jepsen/README.md describes the lines that it reads and prints. It runs in the harness's network namespace, so a cut between
-//! a node and the clients includes it.
+//! jepsen/README.md describes the lines that it reads and prints. It runs in the harness's network
+//! namespace, so a cut between a node and the clients includes it.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -28,7 +28,8 @@ const READY: &str = "ready";
 /// The running program. Dropping it kills its process group.
 #[derive(Debug)]
 pub(super) struct Companion {
-    /// Reaped only after the guard has killed the group, so that no other group can have taken its id.
+    /// Reaped only after the guard has killed the group, so that no other group can have taken its
+    /// id.
     child: Child,
     guard: Option<Guard>,
     stdout: PathBuf,

@@ -1,6 +1,7 @@
 //! Damages the files of a node that is down, as a bad disk or a restored backup does.
 //!
-//! Only one node is damaged at a time, and only after all replicas were in sync, so every committed record keeps an intact copy.
+//! Only one node is damaged at a time, and only after all replicas were in sync, so every committed
+//! record keeps an intact copy.
 
 use std::fs;
 use std::io;
@@ -11,7 +12,8 @@ use crate::rng::Rng;
 const SECTOR_BYTES: usize = 512;
 /// The largest number of logs that are damaged at once.
 const LOGS_MAX: u64 = 4;
-/// Reserved space. These files are large, hold only zeros, and are created again when they are missing.
+/// Reserved space. These files are large, hold only zeros, and are created again when they are
+/// missing.
 const RESERVES: [&str; 2] = [".ballast", "spare.log"];
 
 /// What a disk does to a file.
@@ -44,8 +46,8 @@ impl Harm {
     }
 }
 
-/// Damages one file in each of a few logs, and sometimes one file of the whole node. Returns a description of each damage.
-/// `is_busy` recognises the names of the logs that clients use most.
+/// Damages one file in each of a few logs, and sometimes one file of the whole node. Returns a
+/// description of each damage. `is_busy` recognises the names of the logs that clients use most.
 pub(super) fn damage(
     data: &[PathBuf],
     is_busy: fn(&str) -> bool,
@@ -64,7 +66,8 @@ pub(super) fn damage(
     }
     let mut chosen = Vec::new();
     for _ in 0..=rng.below(LOGS_MAX) {
-        // Most logs belong to short-lived topics, but clients read those of the workload most closely.
+        // Most logs belong to short-lived topics, but clients read those of the workload most
+        // closely.
         let wants_workload = rng.chance(70);
         let fits = |log: &&PathBuf| !wants_workload || is_busy(name(log));
         let Some(log) = choose(logs.iter().filter(fits).cloned().collect(), rng) else {

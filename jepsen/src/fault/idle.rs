@@ -23,7 +23,8 @@ use crate::rng::Rng;
 
 /// The partitions of one topic. Older releases refuse very large topics.
 const TOPIC_PARTITIONS: u16 = 100;
-/// Every second record goes to one of the first partitions, which therefore wake and fall idle many times.
+/// Every second record goes to one of the first partitions, which therefore wake and fall idle many
+/// times.
 const FAVOURITES: u32 = 10;
 /// The longest pause between two records.
 const PAUSE_MS: u64 = 2000;
@@ -108,7 +109,8 @@ impl Idle {
         }
     }
 
-    /// After the nodes have stopped, the replicas of each partition that was woken hold the same batches.
+    /// After the nodes have stopped, the replicas of each partition that was woken hold the same
+    /// batches.
     pub(super) fn check(&self, data: &BTreeMap<i32, [PathBuf; 2]>) -> Result<()> {
         let written = self.woken.iter().filter(|(_, values)| !values.is_empty());
         for (name, index) in written.map(|(number, _)| locate(*number)) {
@@ -127,7 +129,8 @@ impl Idle {
         }
         for number in self.woken.keys().copied().collect::<Vec<_>>() {
             let (name, index) = locate(number);
-            // Reading comes first, because a new record would make up for a high watermark that is stuck.
+            // Reading comes first, because a new record would make up for a high watermark that is
+            // stuck.
             let what = format!("{name}-{index} does not serve its records after the faults");
             retry(&what, until, async || self.read(number).await).await?;
             let what = format!("{name}-{index} takes no record after the faults");

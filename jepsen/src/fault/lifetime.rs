@@ -1,7 +1,9 @@
-//! `ottla-fault run lifetime` plays the life of a cluster, with real processes, a store and a standby.
+//! `ottla-fault run lifetime` plays the life of a cluster, with real processes, a store and a
+//! standby.
 //!
-//! A seed draws a [`plan`]. The [`operator`] carries it out with the real command line while the [`load`] writes, and one
-//! [`ledger`] judges what the clients see. This file runs many lifetimes, reduces those that fail, and prints the report.
+//! A seed draws a [`plan`]. The [`operator`] carries it out with the real command line while the
+//! [`load`] writes, and one [`ledger`] judges what the clients see. This file runs many lifetimes,
+//! reduces those that fail, and prints the report.
 
 mod client;
 mod command;
@@ -70,10 +72,12 @@ pub struct Lifetime {
     /// How many lifetimes run at once
     #[arg(long, default_value = "4")]
     jobs: NonZeroUsize,
-    /// How long to search for a shorter plan, for the first failure of each rule. 0 turns the search off
+    /// How long to search for a shorter plan, for the first failure of each rule. 0 turns the
+    /// search off
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
     shrink: u32,
-    /// The directory for the report, and for the plans, logs and data of failed lifetimes [default: ottla-fault-SEED]
+    /// The directory for the report, and for the plans, logs and data of failed lifetimes
+    /// [default: ottla-fault-SEED]
     #[arg(long)]
     out: Option<PathBuf>,
     /// The program to test [default: `ottla` beside this one]
@@ -90,11 +94,13 @@ struct Machine {
     ottla: PathBuf,
     older: Option<PathBuf>,
     harness: PathBuf,
-    /// The `ottla-fault` beside `ottla`, which runs the same build on a disk that can lose power or fill up.
+    /// The `ottla-fault` beside `ottla`, which runs the same build on a disk that can lose power or
+    /// fill up.
     lossy: Option<PathBuf>,
     faketime: Option<PathBuf>,
     network: NetworkKind,
-    /// Whether `ottla` has standbys and the read-only state, which came with the same feature level.
+    /// Whether `ottla` has standbys and the read-only state, which came with the same feature
+    /// level.
     has_standbys: bool,
 }
 
@@ -136,7 +142,8 @@ impl Machine {
 }
 
 impl Lifetime {
-    /// Prints a line for each lifetime as it ends, and then the report. Returns whether all of them were valid.
+    /// Prints a line for each lifetime as it ends, and then the report. Returns whether all of them
+    /// were valid.
     ///
     /// # Errors
     /// The options do not fit, or a lifetime could not be carried out and no other one was invalid.
@@ -303,7 +310,8 @@ impl Lifetime {
     }
 }
 
-/// Works on up to `jobs` items at once, and returns the results in the order in which they were finished.
+/// Works on up to `jobs` items at once, and returns the results in the order in which they were
+/// finished.
 fn in_parallel<T, R: Send>(
     jobs: NonZeroUsize,
     items: impl Iterator<Item = T> + Send,

@@ -1,4 +1,5 @@
-//! The byte stream from a client to a node: a plain socket, or TLS with a SCRAM login in a run with `--secure`.
+//! The byte stream from a client to a node: a plain socket, or TLS with a SCRAM login in a run with
+//! `--secure`.
 
 use std::cell::RefCell;
 use std::fmt::Debug;
@@ -28,8 +29,8 @@ use tokio_rustls::TlsConnector;
 
 use super::client::Connection;
 
-/// The time for each step of a TLS handshake and a login. All clients hash their passwords on one thread, so with a short limit they
-/// would time out together and begin again without end.
+/// The time for each step of a TLS handshake and a login. All clients hash their passwords on one
+/// thread, so with a short limit they would time out together and begin again without end.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Debug + Send + Unpin {}

@@ -1,6 +1,7 @@
 //! The nodes' network addresses, and the ways to cut the links between them.
 //!
-//! A cut has a direction: what `from` sends no longer reaches `to`. Clients reach every node unless they are cut off, too.
+//! A cut has a direction: what `from` sends no longer reaches `to`. Clients reach every node unless
+//! they are cut off, too.
 
 mod namespaces;
 
@@ -25,7 +26,8 @@ pub(super) use namespaces::obstacle_to_delays;
 pub enum NetworkKind {
     /// Nodes on the loopback interface; nothing can be cut.
     Plain,
-    /// Each node in a network namespace of its own behind a bridge; nftables drops packets. Needs root.
+    /// Each node in a network namespace of its own behind a bridge; nftables drops packets. Needs
+    /// root.
     Namespaces,
     /// Each node on the loopback interface behind proxies that delay bytes. This needs no
     /// privileges, but cannot lose or delay single packets.
@@ -82,7 +84,8 @@ pub(super) enum Port {
     Quorum,
 }
 
-/// Whether a firewall stops connections to a node's own port, or the node's connections to that port of the others.
+/// Whether a firewall stops connections to a node's own port, or the node's connections to that
+/// port of the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Direction {
     In,

@@ -43,9 +43,11 @@ const DAMAGE: [&str; 3] = [
 ];
 /// Lines that sound like damage and occur without it.
 const NO_DAMAGE: [&str; 2] = [
-    // The controller gives this reason for any change that a broker's storage causes, including a full disk.
+    // The controller gives this reason for any change that a broker's storage causes, including a
+    // full disk.
     "or a replica is damaged or repaired",
-    // A crash between the writes of a checkpoint and of its checksum leaves a mismatch, and the node rebuilds the checkpoint.
+    // A crash between the writes of a checkpoint and of its checksum leaves a mismatch, and the
+    // node rebuilds the checkpoint.
     "-checkpoint error=the file does not match its checksum",
 ];
 

@@ -64,7 +64,8 @@ impl Fault {
         Self::Damage,
     ];
 
-    /// Whether nodes must be run by `ottla-fault lossy-node`, which has the lossy disk and the relay.
+    /// Whether nodes must be run by `ottla-fault lossy-node`, which has the lossy disk and the
+    /// relay.
     pub(super) fn needs_a_lossy_node(self) -> bool {
         matches!(self, Self::Power | Self::Disk | Self::Calls)
     }
@@ -171,7 +172,8 @@ pub(super) enum Step {
     /// A scenario begins.
     Begin(&'static str),
     Wait(Duration),
-    /// Puts the nodes in order: one with the first role, one with the second, then the others at random.
+    /// Puts the nodes in order: one with the first role, one with the second, then the others at
+    /// random.
     Order([Role; 2]),
     /// Waits until the node has an unanswered produce request.
     AwaitProduce(usize),
@@ -220,19 +222,22 @@ pub(super) enum Step {
     /// Elects the preferred replicas, so that every node leads. Otherwise failovers leave all
     /// leaderships with the last survivor.
     SpreadLeaders,
-    /// Each partition of the log workload gets other replicas: another order, other nodes, or one fewer.
+    /// Each partition of the log workload gets other replicas: another order, other nodes, or one
+    /// fewer.
     Move,
     /// Moves those partitions back to their original replicas.
     MoveBack,
     /// Moves the workload's replicas on these nodes to the data directory with this number.
     MoveToDirectory(Who, usize),
-    /// Lowers the feature level to the first one, and waits until an older release can open every node's metadata.
+    /// Lowers the feature level to the first one, and waits until an older release can open every
+    /// node's metadata.
     Downgrade,
     /// The nodes run this build from their next start on.
     Install(Who, Build),
     /// The spare node joins the cluster.
     Grow,
-    /// The node begins to leave the cluster. `Mend` waits until it has, and lets it in again with an empty disk.
+    /// The node begins to leave the cluster. `Mend` waits until it has, and lets it in again with
+    /// an empty disk.
     Decommission(usize),
     /// Undoes all faults. Every node runs the current build at its feature level, no link is cut,
     /// disks work, the spare node has left, and partitions are on, or moving to, their original

@@ -1,4 +1,5 @@
-//! The share group of the queue workload: its settings, its coordinator, and the end of a run, when its members finish every record.
+//! The share group of the queue workload: its settings, its coordinator, and the end of a run, when
+//! its members finish every record.
 
 mod member;
 mod session;
@@ -41,7 +42,8 @@ pub(super) const CONFIG: [&str; 6] = [
     "group.share.heartbeat.interval.ms=500",
 ];
 
-/// Creates the dead-letter topic with the replicas and settings of the workload's topic, and configures the group.
+/// Creates the dead-letter topic with the replicas and settings of the workload's topic, and
+/// configures the group.
 pub(super) async fn prepare(
     shared: &Shared,
     copies: i16,

@@ -1,4 +1,5 @@
-//! One run from an empty directory to a report: start, work under faults, heal, read everything, judge.
+//! One run from an empty directory to a report: start, work under faults, heal, read everything,
+//! judge.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashSet};
@@ -62,7 +63,8 @@ const CONFIG: [&str; 2] = [
     "metadata.log.max.snapshot.interval.ms=2000",
     "log.cleaner.backoff.ms=300",
 ];
-/// Most faults have to last for about one session of a broker, so the shorter it is, the more of them a run has.
+/// Most faults have to last for about one session of a broker, so the shorter it is, the more of
+/// them a run has.
 const SHORT_TIMEOUTS: [&str; 4] = [
     // A busy machine can stall a disk for longer than the default allows.
     "log.dir.stall.ms=4000",
@@ -195,7 +197,8 @@ async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
         if options.workload == Workload::Queue {
             super::queue::prepare(&shared, copies, &configs, START_WITHIN).await?;
         }
-        // With a generator of its own, a seed draws the same faults with and without idle partitions.
+        // With a generator of its own, a seed draws the same faults with and without idle
+        // partitions.
         let idle_rng = Rng::new(!options.seed);
         Idle::create(
             Rc::clone(&shared),

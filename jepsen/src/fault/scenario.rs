@@ -898,7 +898,8 @@ fn damaged_files(draft: &mut Draft<'_>) {
     let role = important(draft);
     draft.step(Step::AwaitWhole);
     draft.step(Step::Order([role, Role::Any]));
-    // After a clean stop a node trusts its files. After a kill it has to tell damage from a torn tail.
+    // After a clean stop a node trusts its files. After a kill it has to tell damage from a torn
+    // tail.
     let ending = if draft.rng.chance(50) {
         Step::Stop(A)
     } else {

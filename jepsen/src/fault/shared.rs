@@ -52,7 +52,8 @@ pub(super) struct Shared {
     pub(super) keys: Vec<Key>,
     /// How far in the past the timestamps of the log workload's records lie.
     pub(super) record_age: Duration,
-    /// Whether partitions remember every idempotent producer until the run ends. Otherwise a retry may be stored twice.
+    /// Whether partitions remember every idempotent producer until the run ends. Otherwise a retry
+    /// may be stored twice.
     pub(super) keeps_producers: bool,
     pub(super) view: RefCell<View>,
     /// Notified when a client finds that a node is no longer the leader.
@@ -77,7 +78,8 @@ pub(super) struct Shared {
     pub(super) leaders: RefCell<Leaders>,
     /// The nodes to which clients currently send no topic changes.
     pub(super) avoided: RefCell<Vec<i32>>,
-    /// Whether clients ask the avoided nodes after all, if their own topic was created or deleted since.
+    /// Whether clients ask the avoided nodes after all, if their own topic was created or deleted
+    /// since.
     pub(super) are_avoided_asked: Cell<bool>,
     /// The latest reported leader epoch of each partition outside the log workload.
     pub(super) leader_epochs: RefCell<BTreeMap<(Uuid, i32), i32>>,
@@ -380,7 +382,8 @@ fn is_whole(topic: &MetadataResponseTopic<'_>) -> bool {
     })
 }
 
-/// The time that a node has to describe the cluster. The logins of other clients can delay its answer.
+/// The time that a node has to describe the cluster. The logins of other clients can delay its
+/// answer.
 fn look_within() -> Duration {
     REFRESH_WITHIN + login_delay()
 }

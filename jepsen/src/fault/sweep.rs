@@ -1,4 +1,5 @@
-//! The sweep of one faulty node over its roles and faults. Each combination is a [`cell`] with a cluster of its own.
+//! The sweep of one faulty node over its roles and faults. Each combination is a [`cell`] with a
+//! cluster of its own.
 
 mod cell;
 

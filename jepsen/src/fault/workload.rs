@@ -1,4 +1,5 @@
-//! The workloads of a run: which clients work, and which checker judges them. All use the partitions of one topic as keys.
+//! The workloads of a run: which clients work, and which checker judges them. All use the
+//! partitions of one topic as keys.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -146,7 +147,8 @@ impl Client {
     }
 }
 
-/// After the faults: the clients of a transactional workload bring it to its end, and `reader` reads everything.
+/// After the faults: the clients of a transactional workload bring it to its end, and `reader`
+/// reads everything.
 pub(super) async fn finish_transactions(
     clients: Vec<Client>,
     shared: &Rc<Shared>,

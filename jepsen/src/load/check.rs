@@ -1,6 +1,7 @@
 //! The final check, which compares the coordinators' state with that of the members.
 //!
-//! - A committed offset is at least the last one that was acknowledged, and at most the last one that was sent.
+//! - A committed offset is at least the last one that was acknowledged, and at most the last one
+//!   that was sent.
 //! - A group has exactly its members, each in the generation that the member itself knows.
 
 use std::borrow::Cow;

@@ -4,7 +4,8 @@ use serde::{Serialize, Serializer};
 
 use crate::history::{Index, Key, Offset, Value};
 
-/// The kinds of anomaly, worst first; the spelling is that of Jepsen's Kafka workload, where that has them.
+/// The kinds of anomaly, worst first; the spelling is that of Jepsen's Kafka workload, where that
+/// has them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
     /// A polled value that nobody sent.

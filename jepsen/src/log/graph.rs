@@ -138,8 +138,8 @@ impl Builder {
         }
     }
 
-    /// Walks over beginnings and ends in their order; a barrier is due at the first beginning after an end. Returns
-    /// the number of nodes.
+    /// Walks over beginnings and ends in their order; a barrier is due at the first beginning after
+    /// an end. Returns the number of nodes.
     fn add_real_time(&mut self, attempts: &[Attempt]) -> usize {
         let mut barrier = attempts.len();
         let mut has_end = false;

@@ -16,8 +16,8 @@ const VISITS_MAX: usize = 1 << 22;
 pub(super) struct View<'a> {
     pub(super) graph: &'a Graph,
     pub(super) dependencies: &'a [Dependency],
-    /// The component of each node, from a view with more dependencies; edges between components lie on no cycle.
-    /// Nodes without one are left out.
+    /// The component of each node, from a view with more dependencies; edges between components lie
+    /// on no cycle. Nodes without one are left out.
     pub(super) within: Option<&'a [Option<usize>]>,
 }
 
@@ -41,7 +41,8 @@ struct Call {
     followed: usize,
 }
 
-/// The components of two nodes or more, by Tarjan's algorithm without recursion; each in ascending order.
+/// The components of two nodes or more, by Tarjan's algorithm without recursion; each in ascending
+/// order.
 pub(super) fn components(view: View<'_>) -> Vec<Vec<Node>> {
     let count = view.graph.node_count();
     let mut search = Search {
@@ -129,10 +130,12 @@ impl Search<'_> {
     }
 }
 
-/// A short cycle of a component, by operations (barriers cost nothing), from its earliest operation.
+/// A short cycle of a component, by operations (barriers cost nothing), from its earliest
+/// operation.
 ///
-/// Time and processes only lead forward, so every cycle has a data dependency that leads back to an earlier operation.
-/// Searching from the ends of those finds a shortest cycle, unless there are too many of them.
+/// Time and processes only lead forward, so every cycle has a data dependency that leads back to an
+/// earlier operation. Searching from the ends of those finds a shortest cycle, unless there are too
+/// many of them.
 pub(super) fn short_cycle(view: View<'_>, component: &[Node]) -> Vec<(Node, Dependency)> {
     let searches = (VISITS_MAX / component.len().max(1)).clamp(1, SEARCHES_MAX);
     let found = ends_of_ways_back(view, component)
@@ -170,7 +173,8 @@ struct Arrival {
     cost: u32,
 }
 
-/// A shortest cycle through a node: its operations, each with the reason why it comes before the next.
+/// A shortest cycle through a node: its operations, each with the reason why it comes before the
+/// next.
 fn cycle_through(view: View<'_>, start: Node) -> Option<Vec<(Node, Dependency)>> {
     let mut arrivals: HashMap<Node, Arrival> = HashMap::new();
     let mut waiting = VecDeque::from([(start, 0)]);
@@ -193,7 +197,8 @@ fn cycle_through(view: View<'_>, start: Node) -> Option<Vec<(Node, Dependency)>>
                     cost,
                 },
             );
-            // Nodes come in the order of their costs, so the first way back to the start is a shortest one.
+            // Nodes come in the order of their costs, so the first way back to the start is a
+            // shortest one.
             if to == start {
                 return walk_back(view, start, &arrivals);
             }

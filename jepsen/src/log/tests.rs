@@ -96,7 +96,8 @@ fn weaker_acknowledgements_allow_loss_and_nothing_else() {
     }
 }
 
-/// The last ok operation is the first to read a key without ok sends: the public checker calls its values unseen.
+/// The last ok operation is the first to read a key without ok sends: the public checker calls its
+/// values unseen.
 #[test]
 fn the_last_read_of_a_key_without_acknowledged_sends_is_a_read() {
     let verdict = check(
@@ -155,7 +156,8 @@ fn classes_have_one_name_each() {
 
 // ---- the graph ----
 
-/// Sends of a few processes that begin and end in any order: true begins, false ends what the process has open.
+/// Sends of a few processes that begin and end in any order: true begins, false ends what the
+/// process has open.
 fn schedule() -> impl Strategy<Value = Vec<(u64, bool)>> {
     prop::collection::vec((0_u64..5, any::<bool>()), 0..40)
 }
@@ -248,7 +250,8 @@ proptest! {
         }
     }
 
-    /// Components are the classes of nodes that lead to each other, and each has a cycle of its own members.
+    /// Components are the classes of nodes that lead to each other, and each has a cycle of its own
+    /// members.
     #[test]
     fn components_are_what_leads_both_ways(order in Just((0..9).collect::<Vec<usize>>()).prop_shuffle()) {
         let history = interleaved(&order);

@@ -22,7 +22,8 @@ pub enum Acks {
     /// All in-sync replicas: nothing acknowledged may be lost.
     #[default]
     All,
-    /// The leader, which may be deposed: acknowledged records may be lost, but not once they were read.
+    /// The leader, which may be deposed: acknowledged records may be lost, but not once they were
+    /// read.
     Leader,
     /// Nothing.
     None,

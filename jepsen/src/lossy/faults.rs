@@ -1,7 +1,7 @@
 //! Faults of single directories, which the harness can inject while the process runs.
 //!
-//! The file `FAULTS` in the durable directory is read at every sync and every change. A fault lasts for as long as its line
-//! is there; PATH is below the live directory.
+//! The file `FAULTS` in the durable directory is read at every sync and every change. A fault lasts
+//! for as long as its line is there; PATH is below the live directory.
 //!
 //! - `fail-sync PATH`, `hang-sync PATH`: syncs of files and directories there fail, or never
 //!   return. Reads, writes into the page cache and renames still work.

@@ -1,4 +1,5 @@
-//! Histories of a single record. Each anomaly is planted once, beside the similar history that is allowed.
+//! Histories of a single record. Each anomaly is planted once, beside the similar history that is
+//! allowed.
 
 use Acknowledgement::{Accept, Reject, Release, Renew};
 

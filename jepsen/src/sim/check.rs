@@ -1,18 +1,23 @@
 //! The checks after every step: the invariants R and S of the replicas, M of the metadata, and Q3
 //! (docs/internals/invariants.md). Some rules that follow from them are reported by name:
 //!
-//! - `loss`: a leader that was elected cleanly has every record that was committed or acknowledged with `acks=all`.
-//! - R14: a leader that replaces a running one also has every record that the latter acknowledged with `acks=1`.
+//! - `loss`: a leader that was elected cleanly has every record that was committed or acknowledged
+//!   with `acks=all`.
+//! - R14: a leader that replaces a running one also has every record that the latter acknowledged
+//!   with `acks=1`.
 //! - `divergence`: below their high watermarks the logs of a partition's replicas are the same.
-//! - `log matching`: two logs that have a batch of the same leader epoch and offset are the same up to it.
+//! - `log matching`: two logs that have a batch of the same leader epoch and offset are the same up
+//!   to it.
 //! - `decision`: each record of the metadata log passes the checks of
 //!   [`decisions`](crate::decisions).
 //! - `move`: the replicas that count are either those from before a move, or a target that was
 //!   requested.
 //! - `orderly stop`: a node that stopped cleanly still knows its high watermarks after the restart.
 //! - `refused`: a batch that was refused as not written is in no log, and never will be.
-//! - `wrong record`: a consumer gets whole batches with the right CRC, from the offset that it asked for and without a gap.
-//! - `compaction`, `producer`: a compacted log has the latest record of each key, and knows its producer's last batch.
+//! - `wrong record`: a consumer gets whole batches with the right CRC, from the offset that it
+//!   asked for and without a gap.
+//! - `compaction`, `producer`: a compacted log has the latest record of each key, and knows its
+//!   producer's last batch.
 //! - `stopped`: no replica stops because of a broken invariant.
 //!
 //! How it is checked:
@@ -23,9 +28,11 @@
 //! - Only an unclean election that the topic's setting or an operator chose may truncate that
 //!   history. The loss of acknowledged records is excused from that offset on. An election by the
 //!   most complete log must lose nothing.
-//! - The reversal of a mirror cuts it at the end that both clusters share. `policy_rules` has the rules of mirrors and tiers.
-//! - The logs of a node with damaged files are not read until the node is whole again, because a read would find the damage on the
-//!   node's behalf. Their offsets are still checked, and so is whatever consumers and other replicas get from them.
+//! - The reversal of a mirror cuts it at the end that both clusters share. `policy_rules` has the
+//!   rules of mirrors and tiers.
+//! - The logs of a node with damaged files are not read until the node is whole again, because a
+//!   read would find the damage on the node's behalf. Their offsets are still checked, and so is
+//!   whatever consumers and other replicas get from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -94,7 +101,8 @@ pub(super) struct Oracle {
     /// The compacted topic, whose replicas' logs may differ. `writer` knows what they must hold.
     pub(super) table: Option<TopicId>,
     pub(super) writer: Writer,
-    /// Even a chosen unclean election must lose nothing, because an operator asks for one only when all nodes are back.
+    /// Even a chosen unclean election must lose nothing, because an operator asks for one only when
+    /// all nodes are back.
     pub(super) excuses_nothing: bool,
     pub(super) outside: Outside,
     pub(super) handovers: Handovers,
@@ -303,7 +311,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// T4: whether a new leader, whose log started at `old_start`, has begun its epoch with an empty log after an unclean election.
+    /// T4: whether a new leader, whose log started at `old_start`, has begun its epoch with an
+    /// empty log after an unclean election.
     fn is_set_aside(
         &self,
         scene: &Scene<'_>,
@@ -433,8 +442,8 @@ impl Oracle {
         let is_late = history.latest > Some(now.epoch);
         history.latest = history.latest.max(Some(now.epoch));
         if is_new && !is_late {
-            // A mirrored log that has begun anew has no epoch, so an election by logs prefers an older log. That log may lack only
-            // records that the source has deleted.
+            // A mirrored log that has begun anew has no epoch, so an election by logs prefers an
+            // older log. That log may lack only records that the source has deleted.
             let is_deleted = Some(&history.end) <= self.deleted_below.get(&key);
             if self.outside.sources.contains_key(&key) && is_deleted && now.log_end < history.end {
                 history.cut_at(now.log_end);
@@ -748,7 +757,8 @@ impl Oracle {
         self.forget_contents(node, true);
     }
 
-    /// A node's files were damaged. Damage that spares the segments must not shorten the logs that its last process left.
+    /// A node's files were damaged. Damage that spares the segments must not shorten the logs that
+    /// its last process left.
     pub(super) fn forget_contents(&mut self, node: usize, loses_records: bool) {
         if loses_records {
             self.left.retain(|(at, _), _| *at != node);
@@ -765,7 +775,8 @@ impl Oracle {
     /// Records that an operator has skipped the offsets of a hole, so that other batches take their
     /// place.
     ///
-    /// Only the loss of deleted records is excused: the deletion may have reached every replica but the damaged one.
+    /// Only the loss of deleted records is excused: the deletion may have reached every replica but
+    /// the damaged one.
     pub(super) fn give_up(&mut self, key: ReplicaKey, hole: &Range<Offset>) {
         let from = raw(hole.start);
         let history = self.histories.entry(key).or_default();

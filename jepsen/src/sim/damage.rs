@@ -1,7 +1,8 @@
 //! Damages a node's files, as long as every committed record keeps an intact copy on another node.
 //!
-//! A committed record is on at least two nodes. So only one node at a time may be damaged or short of records, unless the damage
-//! of each is confined to other offsets. A node counts as damaged until `repair` has seen it whole again.
+//! A committed record is on at least two nodes. So only one node at a time may be damaged or short
+//! of records, unless the damage of each is confined to other offsets. A node counts as damaged
+//! until `repair` has seen it whole again.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -156,7 +157,8 @@ impl World<'_> {
             confined_to: None,
             hidden_from: None,
         };
-        // With `flush.on.ack` the controller trusts one member's disk if the others stay away, and a restored one looks intact.
+        // With `flush.on.ack` the controller trusts one member's disk if the others stay away, and
+        // a restored one looks intact.
         if self.plan.shape.flush_on_ack || !self.may_injure(node, &injury) {
             return;
         }
@@ -261,8 +263,8 @@ fn settled_offsets(machine: &Node, key: ReplicaKey, segment: &Path) -> Option<Ra
     (next <= synced).then_some(base..next)
 }
 
-/// Makes a running node verify its next reads, as it does when it notices that pages came from the disk again. Returns false if it
-/// has an open log that cannot be reached at present.
+/// Makes a running node verify its next reads, as it does when it notices that pages came from the
+/// disk again. Returns false if it has an open log that cannot be reached at present.
 fn distrust(machine: &Node) -> bool {
     let Some(process) = &machine.process else {
         return true;
@@ -291,7 +293,8 @@ fn headers(bytes: &[u8]) -> Vec<(usize, BatchHeader)> {
     batches
 }
 
-/// The recovery point that a log would have if the power failed now, or `None` if the journal would not know the log.
+/// The recovery point that a log would have if the power failed now, or `None` if the journal would
+/// not know the log.
 fn durable_recovery_point(machine: &Node, key: ReplicaKey, seed: u64) -> Option<u64> {
     let disk = machine.disk.fork();
     disk.crash(seed);
@@ -300,7 +303,8 @@ fn durable_recovery_point(machine: &Node, key: ReplicaKey, seed: u64) -> Option<
     Some(raw(journal.state(Replicas::log_key(key))?.recovery_point))
 }
 
-/// Whether a batch above the recovery point has got a wrong leader epoch that fits between its neighbours. No file can contradict it.
+/// Whether a batch above the recovery point has got a wrong leader epoch that fits between its
+/// neighbours. No file can contradict it.
 fn has_undetectable_epoch(intact: &[u8], damaged: &[u8], recovery_point: Option<u64>) -> bool {
     let before = headers(intact);
     let after = headers(damaged);
@@ -312,8 +316,9 @@ fn has_undetectable_epoch(intact: &[u8], damaged: &[u8], recovery_point: Option<
     })
 }
 
-/// A position in one of a segment's batches, half of the time in its header. Nothing follows the last batch of an unsynced log to
-/// confirm the fields that its CRC leaves out, so those are spared.
+/// A position in one of a segment's batches, half of the time in its header. Nothing follows the
+/// last batch of an unsynced log to confirm the fields that its CRC leaves out, so those are
+/// spared.
 fn byte_of_a_batch(bytes: &[u8], is_settled: bool, rng: &mut Rng) -> usize {
     let batches = headers(bytes);
     let chosen = rng.index(batches.len());

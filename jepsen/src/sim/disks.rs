@@ -1,7 +1,8 @@
 //! The cluster's histories with disk damage on top of all other faults.
 //!
-//! The topics need two replicas in sync and allow no unclean election, so every committed record has two copies and nothing excuses
-//! its loss. `damage` chooses the faults so that one of the copies stays intact.
+//! The topics need two replicas in sync and allow no unclean election, so every committed record
+//! has two copies and nothing excuses its loss. `damage` chooses the faults so that one of the
+//! copies stays intact.
 
 use super::count::{DAMAGE_KINDS, KINDS};
 use super::plan::{Act, Damage, Harm, Plan, Planned, Target};
@@ -14,7 +15,8 @@ pub fn run(options: &Options) -> Report {
     super::run::run::<DamagePlan>(options)
 }
 
-/// These events need a cancelled move or a chosen unclean election, either of which can leave a record with one copy.
+/// These events need a cancelled move or a chosen unclean election, either of which can leave a
+/// record with one copy.
 const LEFT_OUT: [&str; 2] = ["move cancelled", "election, unclean by choice"];
 
 #[derive(Clone, Debug)]
@@ -34,7 +36,8 @@ impl Simulated for DamagePlan {
         plan.shape.min_insync = 2;
         plan.shape.is_unclean_allowed = false;
         let mut rng = Rng::new(!seed);
-        // Damage has to wait while another node is short of records, so the cluster gets more time and fewer other faults.
+        // Damage has to wait while another node is short of records, so the cluster gets more time
+        // and fewer other faults.
         let kept_percent = 10 + rng.below(60);
         let partitions = u64::from(plan.shape.partitions.unsigned_abs());
         let partition = |rng: &mut Rng| i32::try_from(rng.below(partitions)).unwrap_or(0);

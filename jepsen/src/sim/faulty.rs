@@ -1,7 +1,8 @@
 //! Simulates one faulty node that stays alive, and the controller's reaction to it (decisions 0044
 //! and 0045).
 //!
-//! The checkups themselves are not simulated. Their conclusions come at random instead, so the invariants must hold even if they are wrong.
+//! The checkups themselves are not simulated. Their conclusions come at random instead, so the
+//! invariants must hold even if they are wrong.
 
 use ottla::config::{NodeConfig, agreement};
 use ottla::controller::Command;
@@ -166,7 +167,8 @@ impl World<'_> {
         }
     }
 
-    /// Whether the node whose settings delete everything would hold the only replica. No other node could keep the records then.
+    /// Whether the node whose settings delete everything would hold the only replica. No other node
+    /// could keep the records then.
     pub(super) fn is_misconfigured_alone(&self, replicas: &[i32]) -> bool {
         let misconfigured = self.plan.shape.misconfigured;
         misconfigured.is_some_and(|node| replicas == [broker(node).get()])

@@ -109,7 +109,8 @@ pub(super) struct Response {
 #[derive(Clone, Debug)]
 pub(super) struct Fetched {
     pub(super) data: PartitionData<'static>,
-    /// Where the leader's log starts and ends, if the fetch was out of range. A node asks for these separately.
+    /// Where the leader's log starts and ends, if the fetch was out of range. A node asks for these
+    /// separately.
     pub(super) bounds: Option<(Offset, Offset)>,
     /// Only for the counts. Set if the records follow others that the follower has not acknowledged
     /// yet.

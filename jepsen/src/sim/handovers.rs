@@ -52,7 +52,8 @@ impl Handovers {
             .is_some_and(|((was, is), home)| {
                 was.epoch == is.epoch && !fenced.contains(&leader) && is.is_online(home)
             });
-        // A cancelled move may drop its new replicas at once, and an operator may elect any replica.
+        // A cancelled move may drop its new replicas at once, and an operator may elect any
+        // replica.
         let is_forced = (!old.is_settled(leader) && !new.has_replica(leader))
             || new.unclean_epoch != old.unclean_epoch;
         let is_next = old.leader_epoch.next() == Some(new.leader_epoch);

@@ -29,7 +29,8 @@ pub(super) struct History {
     pub(super) unclean: BTreeSet<LeaderEpoch>,
     /// The last of those epochs after which the history has been reconciled with a leader's log.
     pub(super) settled: Option<LeaderEpoch>,
-    /// Offsets that were committed while their leader could not read them, so that their batches are not known.
+    /// Offsets that were committed while their leader could not read them, so that their batches
+    /// are not known.
     pub(super) unread: Vec<Range<u64>>,
 }
 

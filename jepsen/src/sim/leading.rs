@@ -232,7 +232,8 @@ impl World<'_> {
         self.take_turn(node, served)
     }
 
-    /// A fetch reads once the earlier ones of its session are answered and the follower's window has room.
+    /// A fetch reads once the earlier ones of its session are answered and the follower's window
+    /// has room.
     fn take_turn(&mut self, node: usize, mut served: Served) -> Result<(), Violation> {
         match served.visit.poll_turn(&served.alarm.waker()) {
             Poll::Ready(true) => served.has_turn = true,

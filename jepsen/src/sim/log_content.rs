@@ -76,7 +76,8 @@ fn read(
     Ok(())
 }
 
-/// The batches that a consumer got when it read from `from`. They must be whole and intact, and leave out no offset.
+/// The batches that a consumer got when it read from `from`. They must be whole and intact, and
+/// leave out no offset.
 pub(super) fn parse_served(mut bytes: &[u8], mut from: u64) -> Result<Vec<Batch>, String> {
     let found = parse(bytes)?;
     for batch in &found {

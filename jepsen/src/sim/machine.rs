@@ -46,7 +46,8 @@ impl World<'_> {
             .map_err(|error| {
                 Violation::new("S6", format!("node {} does not start: {error}", node + 1))
             })?;
-        // These histories append to their checksums and leave out producer snapshots, as large logs do.
+        // These histories append to their checksums and leave out producer snapshots, as large logs
+        // do.
         if self.plan.seed.is_multiple_of(7)
             && let Some(process) = &machine_here.process
         {

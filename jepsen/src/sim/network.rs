@@ -84,7 +84,8 @@ impl Links {
         self.closed.retain(|(other, ..)| *other != node);
     }
 
-    /// Whether the firewalls let a call through. Unlike a cut, they do not stop the answers to calls in the other direction.
+    /// Whether the firewalls let a call through. Unlike a cut, they do not stop the answers to
+    /// calls in the other direction.
     pub(super) fn admits(&self, from: usize, to: usize, port: Port) -> bool {
         !self.closed.contains(&(from, port, false)) && !self.closed.contains(&(to, port, true))
     }

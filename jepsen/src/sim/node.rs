@@ -35,7 +35,8 @@ use super::leading::Leading;
 use crate::disk::SimDisk;
 use crate::rng::Rng;
 
-/// The time of a simulated cluster: every node has the same, apart from a [`NodeClock`] that is wrong.
+/// The time of a simulated cluster: every node has the same, apart from a [`NodeClock`] that is
+/// wrong.
 #[derive(Debug, Default)]
 pub(super) struct SimClock(AtomicU64);
 
@@ -55,14 +56,16 @@ impl Clock for SimClock {
     }
 
     fn wall(&self) -> WallMillis {
-        // A hole is as old as its file, and simulated files are from the first day of 1970. Retention must not reach back that far.
+        // A hole is as old as its file, and simulated files are from the first day of 1970.
+        // Retention must not reach back that far.
         WallMillis::from_millis(DAY_MS + i64::try_from(self.millis()).unwrap_or_default())
     }
 }
 
 const DAY_MS: i64 = 86_400_000;
 
-/// The clock of one node, and the days that it is ahead. The other nodes confirm only the true time.
+/// The clock of one node, and the days that it is ahead. The other nodes confirm only the true
+/// time.
 #[derive(Debug)]
 struct NodeClock(Arc<SimClock>, Arc<AtomicI64>);
 

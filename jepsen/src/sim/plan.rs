@@ -148,7 +148,8 @@ pub(super) struct Damage {
 pub(super) enum Target {
     Segment,
     Index,
-    /// One of the small files: checkpoints, producer snapshots, checksums, a log's topic id, the marker of a clean stop.
+    /// One of the small files: checkpoints, producer snapshots, checksums, a log's topic id, the
+    /// marker of a clean stop.
     Checkpoint,
     /// The partition journal, or a file of the write-ahead log.
     Journal,

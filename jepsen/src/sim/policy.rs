@@ -1,7 +1,8 @@
 //! Histories whose main topic is mirrored or tiered.
 //!
-//! The replicas, their judge and the controller's decisions are the node's own. The mirror, its source and the uploader are models.
-//! They are careless on purpose: they also ask for steps that the policy forbids, which the replica has to decline.
+//! The replicas, their judge and the controller's decisions are the node's own. The mirror, its
+//! source and the uploader are models. They are careless on purpose: they also ask for steps that
+//! the policy forbids, which the replica has to decline.
 
 use std::task::{Context, Poll, Waker};
 
@@ -32,7 +33,8 @@ pub(super) enum Policy {
     Plain,
     /// A mirror creates the topic, and may be promoted later.
     Mirrored,
-    /// Clients write first. The topic then becomes the mirror of a source that lacks their last records.
+    /// Clients write first. The topic then becomes the mirror of a source that lacks their last
+    /// records.
     Reversed,
     Tiered,
 }

@@ -14,7 +14,8 @@ use super::log_content::{Batch, batches, raw};
 use super::mark::Mark;
 use crate::decisions::changes_phase;
 
-/// The first leader epoch of every source. No partition reaches it by elections, and no source reaches twice as much.
+/// The first leader epoch of every source. No partition reaches it by elections, and no source
+/// reaches twice as much.
 pub(super) const SOURCE_EPOCH: i32 = 10_000;
 
 /// The other cluster and the object store.

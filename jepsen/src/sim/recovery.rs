@@ -1,4 +1,5 @@
-//! Unclean recovery: the controller's inquiry asks the replicas of partitions without a leader over the simulated links.
+//! Unclean recovery: the controller's inquiry asks the replicas of partitions without a leader over
+//! the simulated links.
 
 use ottla::controller::command::LogReport;
 use ottla::controller::{Command, Inquiry, PartitionKey};
@@ -9,7 +10,8 @@ use super::node::position;
 use super::world::World;
 
 impl World<'_> {
-    /// Sends the open questions of this node's controller, if it is one, and submits the elections that are due.
+    /// Sends the open questions of this node's controller, if it is one, and submits the elections
+    /// that are due.
     pub(super) fn recover_partitions(&mut self, node: usize) {
         let now = self.mono();
         let settings = &self.settings;
@@ -55,7 +57,8 @@ impl World<'_> {
         }
     }
 
-    /// A broker answers as `DescribeLogs` does: it describes the logs that are open, and opens the others.
+    /// A broker answers as `DescribeLogs` does: it describes the logs that are open, and opens the
+    /// others.
     pub(super) fn describe_logs(&mut self, node: usize, asker: usize, keys: &[PartitionKey]) {
         let Some(process) = self.process(node) else {
             return;

@@ -1,4 +1,5 @@
-//! The parts of a broker that find and repair damage: the scrubber, and the task that borrows lost ranges from other replicas.
+//! The parts of a broker that find and repair damage: the scrubber, and the task that borrows lost
+//! ranges from other replicas.
 
 use ottla::replica::repair::{Lent, Need};
 use ottla::replica::{Replica, ReplicaKey};
@@ -71,7 +72,8 @@ impl World<'_> {
         });
     }
 
-    /// Scrubs a node's open logs. A node that had damage is whole again once a scrub finds none and it is in sync everywhere.
+    /// Scrubs a node's open logs. A node that had damage is whole again once a scrub finds none and
+    /// it is in sync everywhere.
     pub(super) fn scrub(&mut self, node: usize) {
         let Some(machine) = self.nodes.get(node).filter(|machine| !machine.is_paused) else {
             return;
@@ -113,7 +115,8 @@ impl World<'_> {
             !partition.has_replica(machine.id) || partition.isr.contains(&machine.id)
         });
         let is_in_view = machine.injuries.iter().all(|injury| {
-            // A scrub does not read a log whose records are all deleted, but later appends go to the same file.
+            // A scrub does not read a log whose records are all deleted, but later appends go to
+            // the same file.
             let replica = injury.log.and_then(|key| process.replica(key));
             let log = replica.and_then(|replica| log_of(&replica.view()));
             let is_unread = log.is_some_and(|log| log.log_start() == log.log_end());

@@ -49,7 +49,8 @@ pub(super) fn check_minimum(
     Ok(())
 }
 
-/// KIP-903: the members of an in-sync set that was just accepted are the processes that the leader has seen.
+/// KIP-903: the members of an in-sync set that was just accepted are the processes that the leader
+/// has seen.
 pub(super) fn check_seen(
     image: &MetadataImage,
     change: &AlterPartition,
@@ -131,8 +132,8 @@ pub(super) fn count_move(old: &PartitionImage, new: &PartitionImage, counts: &mu
     counts.add(kind);
 }
 
-/// Whether one change may have let a replica into the ISR and elected it: at the end of a move, or in place of a damaged or
-/// sidelined leader.
+/// Whether one change may have let a replica into the ISR and elected it: at the end of a move, or
+/// in place of a damaged or sidelined leader.
 pub(super) fn may_elect_newcomer(
     images: [&MetadataImage; 2],
     old: &PartitionImage,
@@ -144,7 +145,8 @@ pub(super) fn may_elect_newcomer(
         })
 }
 
-/// R12: whether a log's holes are only records that one leader was asked to delete, and that a later leader still has.
+/// R12: whether a log's holes are only records that one leader was asked to delete, and that a
+/// later leader still has.
 pub(super) fn is_refilling(
     deleted_below: &std::collections::BTreeMap<ReplicaKey, u64>,
     key: ReplicaKey,
@@ -265,7 +267,8 @@ pub(super) fn check_recovered(
     Ok(())
 }
 
-/// S6 for a node with damage that spared its segments. Its logs are not read, so that the node has to find the damage itself.
+/// S6 for a node with damage that spared its segments. Its logs are not read, so that the node has
+/// to find the damage itself.
 pub(super) fn check_recovered_length(
     left: &Left,
     mark: Mark,
@@ -319,7 +322,8 @@ pub(super) fn check_members(
     Ok(())
 }
 
-/// Whether a record of the entry takes this replica away. If a later one adds it again, that is a new and empty replica.
+/// Whether a record of the entry takes this replica away. If a later one adds it again, that is a
+/// new and empty replica.
 pub(super) fn is_removed_in(entry: &Entry, key: ReplicaKey, id: BrokerId) -> bool {
     entry.records.iter().any(|record| {
         let Record::PartitionChange(change) = record else {

@@ -1,14 +1,21 @@
-//! Tiered storage and backups in one thread: the node's own procedures, over a store that fails and lies.
+//! Tiered storage and backups in one thread: the node's own procedures, over a store that fails and
+//! lies.
 //!
-//! - Uploads, retention, the copies of backups, sweeps, the controller's decisions, the image and a new leader's `Floor` are the node's
-//!   code. The local logs of one partition, their replication, and the order of a backup's steps are models.
-//! - Each node has its own image, which lags. A deposed leader goes on working until it learns of the election.
-//! - `audit` has the checks of T1 to T4 and of retention. At the end the faults stop, and a sweep must leave no orphan.
-//! - `backups` checks B3 while one node has a wrong clock or wrong settings. Listings never hide a stamp or a backup.
+//! - Uploads, retention, the copies of backups, sweeps, the controller's decisions, the image and a
+//!   new leader's `Floor` are the node's code. The local logs of one partition, their replication,
+//!   and the order of a backup's steps are models.
+//! - Each node has its own image, which lags. A deposed leader goes on working until it learns of
+//!   the election.
+//! - `audit` has the checks of T1 to T4 and of retention. At the end the faults stop, and a sweep
+//!   must leave no orphan.
+//! - `backups` checks B3 while one node has a wrong clock or wrong settings. Listings never hide a
+//!   stamp or a backup.
 //!
-//! After a recovery of the quorum, only the store and the local log know what was uploaded. Listings are therefore right and elections
-//! clean while sweeps are held, and the quorum is not recovered once the topic has had an unclean election. A node that is behind is the only survivor
-//! only if no sweep was partial, and its log has no uncommitted record of a later epoch than the committed one at that offset.
+//! After a recovery of the quorum, only the store and the local log know what was uploaded.
+//! Listings are therefore right and elections clean while sweeps are held, and the quorum is not
+//! recovered once the topic has had an unclean election. A node that is behind is the only survivor
+//! only if no sweep was partial, and its log has no uncommitted record of a later epoch than the
+//! committed one at that offset.
 
 mod acts;
 mod audit;

@@ -320,7 +320,8 @@ impl<'p> World<'p> {
                         found.is_active() && has_home
                     })
                 };
-                // An unclean recovery must have succeeded, unless the only last member has lost its disk.
+                // An unclean recovery must have succeeded, unless the only last member has lost its
+                // disk.
                 let is_disk_awaited =
                     matches!(&partition.last_known_elr[..], [only] if !lives(only));
                 let others = partition.replicas.iter().filter(|_| !is_disk_awaited);

@@ -14,7 +14,8 @@ pub(crate) type Ending = (TransactionVersion, End, Option<Disturbance>);
 /// The key for the extra transactions that make a history conclusive.
 const ASIDE: u64 = 9;
 
-/// A history while it is written. Each operation has a process of its own, so no order of a process is judged.
+/// A history while it is written. Each operation has a process of its own, so no order of a process
+/// is judged.
 #[derive(Debug, Default)]
 pub(crate) struct Story {
     events: Vec<Operation>,

@@ -1,6 +1,7 @@
 //! Requests to leaders and coordinators: one at a time, over one connection to each node.
 //!
-//! A connection that had a request without an answer is not used again. The request may still arrive at any later time.
+//! A connection that had a request without an answer is not used again. The request may still
+//! arrive at any later time.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,10 +1,11 @@
-//! The clients of the copy workload: one transactional producer writes the source, and three groups copy it on, level by level.
+//! The clients of the copy workload: one transactional producer writes the source, and three groups
+//! copy it on, level by level.
 //!
 //! - A member copies its polled records and commits its offsets in one transaction. It resumes from
 //!   the group's committed offsets after a transaction that may not have committed, and whenever
 //!   its keys may have changed.
-//! - Members leave at once, after two transactions or after many, and new ones join. Some vanish, and some are silent for
-//!   longer than their session in the middle of a transaction.
+//! - Members leave at once, after two transactions or after many, and new ones join. Some vanish,
+//!   and some are silent for longer than their session in the middle of a transaction.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -251,8 +252,8 @@ fn sends(batches: &[Batch], bases: &[Offset]) -> Action {
     Action::MicroOps(Verb::Txn, sends)
 }
 
-/// After the faults: the source commits once more, one member of each level copies the rest, and `reader` reads everything.
-/// Each of the three parts may take `within`.
+/// After the faults: the source commits once more, one member of each level copies the rest, and
+/// `reader` reads everything. Each of the three parts may take `within`.
 pub async fn finish(
     mut workers: Vec<Worker>,
     run: &Rc<dyn Run>,

@@ -1,5 +1,5 @@
-//! The clients of the transactions workload. They run transactions of a few sends and polls, single polls, and queries of
-//! the last stable offset.
+//! The clients of the transactions workload. They run transactions of a few sends and polls, single
+//! polls, and queries of the last stable offset.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -110,7 +110,8 @@ impl Worker {
     }
 }
 
-/// After the faults: every worker commits once more, on all keys, and `reader` reads everything. Each part may take `within`.
+/// After the faults: every worker commits once more, on all keys, and `reader` reads everything.
+/// Each part may take `within`.
 pub async fn finish(
     workers: Vec<Worker>,
     run: &Rc<dyn Run>,

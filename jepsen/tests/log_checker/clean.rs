@@ -4,7 +4,8 @@
 //!   steps of [`stage`] on keys 10 to 14. Mutations edit only the stage, so their effects are
 //!   known.
 //! - An operation takes effect when it ends, so the history is strictly serializable.
-//! - Markers and aborted records take offsets that nobody polls; key 3 begins at a high offset, as after retention.
+//! - Markers and aborted records take offsets that nobody polls; key 3 begins at a high offset, as
+//!   after retention.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,4 +1,5 @@
-//! Determines whether a node is a voter, an observer or neither. A node counts as a member only if both its node id and directory id match.
+//! Determines whether a node is a voter, an observer or neither. A node counts as a member only if
+//! both its node id and directory id match.
 
 use crate::engine::Membership;
 use crate::types::{DirectoryId, NodeId};
@@ -6,8 +7,8 @@ use crate::types::{DirectoryId, NodeId};
 /// Whether a Raft membership lists a node as a voter, as an observer or not at all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VoterStatus {
-    /// The node does not know the quorum's members yet. It is one of a new cluster's first nodes, or has an empty log and is waiting for
-    /// a leader.
+    /// The node does not know the quorum's members yet. It is one of a new cluster's first nodes,
+    /// or has an empty log and is waiting for a leader.
     Unknown,
     /// The membership does not list the node, or lists its id with another directory.
     NotAMember,
@@ -37,7 +38,8 @@ impl VoterStatus {
         }
     }
 
-    /// Whether the node may grant votes. An observer may vote too, because a log entry that it has not yet received may have made it a voter.
+    /// Whether the node may grant votes. An observer may vote too, because a log entry that it has
+    /// not yet received may have made it a voter.
     pub(crate) fn may_vote(self) -> bool {
         self != Self::NotAMember
     }
@@ -77,7 +79,8 @@ mod tests {
         assert_eq!(status(&membership(&[2, 3], &all)), VoterStatus::Observer);
         let without = membership(&[2, 3], &all[1..]);
         assert_eq!(status(&without), VoterStatus::NotAMember);
-        // The membership lists node 1 with directory 9 instead of directory 1, as after a disk replacement.
+        // The membership lists node 1 with directory 9 instead of directory 1, as after a disk
+        // replacement.
         assert_eq!(
             status(&membership(&[1], &[(1, 9)])),
             VoterStatus::NotAMember

@@ -1,7 +1,8 @@
 //! Checks that an append request could have come from a correct leader.
 //!
-//! openraft checks the order of a request's entries only in debug builds. Without this module, a gap in the indexes would reach the log and
-//! stop the node. A decreasing term would make the log look outdated in an election, so committed entries could be lost.
+//! openraft checks the order of a request's entries only in debug builds. Without this module, a
+//! gap in the indexes would reach the log and stop the node. A decreasing term would make the log
+//! look outdated in an election, so committed entries could be lost.
 
 use crate::archive::{EntryRecord, LogIdRecord, VoteRecord};
 
@@ -9,7 +10,8 @@ use crate::archive::{EntryRecord, LogIdRecord, VoteRecord};
 ///
 /// - The indexes of `entries` follow `previous` without a gap, and stay below `u64::MAX`.
 /// - The terms never decrease, and never exceed the leader's term in `vote`.
-/// - If `committed` has a lower term than the request's last entry, `committed` also has a lower index.
+/// - If `committed` has a lower term than the request's last entry, `committed` also has a lower
+///   index.
 pub(super) fn is_well_formed(
     vote: &VoteRecord,
     previous: Option<LogIdRecord>,

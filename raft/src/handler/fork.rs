@@ -1,7 +1,9 @@
-//! Detects, remembers and reports a *fork*, in which the leader's history contradicts entries that are committed on this node.
+//! Detects, remembers and reports a *fork*, in which the leader's history contradicts entries that
+//! are committed on this node.
 //!
-//! A fork arises when a majority of the voters has lost committed entries and has elected a leader. This node then keeps its own log and
-//! refuses the leader's entries and snapshots. An operator must choose which history to keep.
+//! A fork arises when a majority of the voters has lost committed entries and has elected a leader.
+//! This node then keeps its own log and refuses the leader's entries and snapshots. An operator
+//! must choose which history to keep.
 
 mod marker;
 
@@ -24,7 +26,8 @@ use marker::LogDivergedMarkerFile;
 
 const DIVERGENCE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Whether this node has found that the leader's log contradicts entries that are committed here. The flag survives a restart.
+/// Whether this node has found that the leader's log contradicts entries that are committed here.
+/// The flag survives a restart.
 #[derive(Debug)]
 pub(crate) struct LogDivergedFlag {
     is_diverged: watch::Sender<bool>,
@@ -56,13 +59,14 @@ impl LogDivergedFlag {
         *self.is_diverged.borrow()
     }
 
-    /// Clears the flag that marks this node's log as diverged from the leader's. Call this when a leader has shown that its log holds
-    /// every entry that is committed on this node.
+    /// Clears the flag that marks this node's log as diverged from the leader's. Call this when a
+    /// leader has shown that its log holds every entry that is committed on this node.
     pub(super) fn clear(&self) {
         self.is_diverged.send_if_modified(std::mem::take);
     }
 
-    /// Sets the flag and logs an error, which is repeated at most once per `DIVERGENCE_REPORT_INTERVAL`.
+    /// Sets the flag and logs an error, which is repeated at most once per
+    /// `DIVERGENCE_REPORT_INTERVAL`.
     fn on_divergence(&self, leader: u64) {
         let is_new = self
             .is_diverged
@@ -81,8 +85,9 @@ impl LogDivergedFlag {
     }
 }
 
-/// Clears the flag `is_diverged` whenever this node becomes the leader. The flag means that this node's log conflicts with the leader's log
-/// (a fork), and a leader's log cannot conflict with itself.
+/// Clears the flag `is_diverged` whenever this node becomes the leader. The flag means that this
+/// node's log conflicts with the leader's log (a fork), and a leader's log cannot conflict with
+/// itself.
 async fn clear_diverged_flag_when_leading(
     is_diverged: watch::Sender<bool>,
     node: NodeId,
@@ -99,8 +104,9 @@ async fn clear_diverged_flag_when_leading(
 }
 
 impl RaftInner {
-    /// Refuses `call` if the caller's history has diverged from this node's, and records the divergence in `self.log_diverged`. For example, the
-    /// call may contradict entries that are committed here, or name a second leader for this node's term.
+    /// Refuses `call` if the caller's history has diverged from this node's, and records the
+    /// divergence in `self.log_diverged`. For example, the call may contradict entries that are
+    /// committed here, or name a second leader for this node's term.
     pub(super) fn refuse_if_diverged(&self, caller: u64, call: &Call) -> Result<(), Refusal> {
         if self.conflicts_with_local_history(call) {
             self.log_diverged.on_divergence(caller);
@@ -120,8 +126,9 @@ impl RaftInner {
                 let sent = entries.iter().map(|entry| entry.id);
                 (previous.iter().copied().chain(sent).collect(), *committed)
             }
-            // Refuse all snapshots once a leader's log has contradicted this node's committed entries (a fork). A snapshot does not list
-            // its entries, so it cannot prove that the logs now agree.
+            // Refuse all snapshots once a leader's log has contradicted this node's committed
+            // entries (a fork). A snapshot does not list its entries, so it cannot prove that the
+            // logs now agree.
             Call::Snapshot { .. } if self.log_diverged.is_set() => return true,
             Call::Snapshot { meta, .. } => {
                 let ids = meta.membership_at.into_iter().chain(meta.last);
@@ -130,8 +137,9 @@ impl RaftInner {
             Call::Vote { .. } | Call::PreVote { .. } | Call::Stand { .. } => (Vec::new(), None),
         };
         let contradiction = self.log.first_conflict_with_committed(ids);
-        // Read this node's vote only after checking the log. If the vote were read first, a new leader could commit the conflicting
-        // entry between the two reads. The outdated vote would then make a deposed sender look like the current leader.
+        // Read this node's vote only after checking the log. If the vote were read first, a new
+        // leader could commit the conflicting entry between the two reads. The outdated vote would
+        // then make a deposed sender look like the current leader.
         let own = self.log.stored_vote();
         let vote = call.sender_vote();
         if own.is_some_and(|own| vote.has_different_leader_for_same_term(own)) {
@@ -140,8 +148,9 @@ impl RaftInner {
         let Some(index) = contradiction else {
             return false;
         };
-        // A conflict is normal in Raft if the sender is a deposed leader and never committed the conflicting entry. Do not treat that as a
-        // fork of the log. The call then reaches openraft, which answers with the newer term.
+        // A conflict is normal in Raft if the sender is a deposed leader and never committed the
+        // conflicting entry. Do not treat that as a fork of the log. The call then reaches
+        // openraft, which answers with the newer term.
         let is_former_leader = own.is_some_and(|own| vote.term < own.term);
         let is_committed_there = committed.is_some_and(|committed| index <= committed.index);
         is_committed_there || !is_former_leader

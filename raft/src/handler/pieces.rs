@@ -1,7 +1,7 @@
 //! Reassembles a snapshot from the pieces that the leader sends. Pure: it uses no I/O and no clock.
 
-/// The maximum size of a received snapshot, which is buffered in memory. Real metadata is far smaller, so only a faulty sender exceeds this
-/// limit.
+/// The maximum size of a received snapshot, which is buffered in memory. Real metadata is far
+/// smaller, so only a faulty sender exceeds this limit.
 const SNAPSHOT_SIZE_MAX: usize = 1 << 30;
 
 /// The part of a snapshot that has been received so far.
@@ -14,7 +14,8 @@ pub(crate) struct SnapshotAssembler {
 /// The reason why a piece of a snapshot was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PieceError {
-    /// An earlier piece of the snapshot is missing. Only the snapshot's first `received` bytes have arrived.
+    /// An earlier piece of the snapshot is missing. Only the snapshot's first `received` bytes have
+    /// arrived.
     Gap {
         received: u64,
     },
@@ -22,7 +23,8 @@ pub(super) enum PieceError {
 }
 
 impl SnapshotAssembler {
-    /// Stores `data` at `offset` of the snapshot whose id is `snapshot`. Any buffered bytes at or after `offset` are discarded first.
+    /// Stores `data` at `offset` of the snapshot whose id is `snapshot`. Any buffered bytes at or
+    /// after `offset` are discarded first.
     pub(super) fn add(
         &mut self,
         snapshot: &str,
@@ -44,8 +46,8 @@ impl SnapshotAssembler {
     }
 }
 
-/// Checks that a piece of `size` bytes at `offset` leaves no gap after the `received` bytes, and ends within `SNAPSHOT_SIZE_MAX`. Returns
-/// `offset` as a `usize`.
+/// Checks that a piece of `size` bytes at `offset` leaves no gap after the `received` bytes, and
+/// ends within `SNAPSHOT_SIZE_MAX`. Returns `offset` as a `usize`.
 fn check_piece_position(received: usize, offset: u64, size: usize) -> Result<usize, PieceError> {
     let start = usize::try_from(offset).ok();
     let Some(start) = start.filter(|start| *start <= received) else {

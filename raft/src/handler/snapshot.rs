@@ -29,7 +29,8 @@ impl RaftInner {
         let own_vote = Answer::Snapshot {
             vote: (&own).into(),
         };
-        // Ignore a piece from a deposed leader. Storing the piece could discard the partial snapshot that the current leader is sending.
+        // Ignore a piece from a deposed leader. Storing the piece could discard the partial
+        // snapshot that the current leader is sending.
         if own > vote {
             return Ok(own_vote);
         }

@@ -92,8 +92,8 @@ async fn send_append(raft: &Raft, ids: &[(u64, u64)]) -> Answer {
     send_call(raft, append).await
 }
 
-/// Regression: an append with a gap in its indexes stopped the node. The log store rejected the entries, and openraft treated that error
-/// as a disk failure.
+/// Regression: an append with a gap in its indexes stopped the node. The log store rejected the
+/// entries, and openraft treated that error as a disk failure.
 #[tokio::test]
 async fn an_append_with_an_index_gap_or_a_decreasing_term_is_refused_and_changes_nothing() {
     let raft = start_node().await;
@@ -134,8 +134,8 @@ fn snapshot_call(vote: VoteRecord, term: u64, index: u64, offset: u64, is_last: 
     }
 }
 
-/// Regression (invariant W1): a snapshot is sent in pieces, each with a byte offset. The receiver grew its buffer up to that offset,
-/// however large the offset was.
+/// Regression (invariant W1): a snapshot is sent in pieces, each with a byte offset. The receiver
+/// grew its buffer up to that offset, however large the offset was.
 #[tokio::test]
 async fn a_snapshot_piece_that_leaves_a_gap_is_refused() {
     let raft = start_node().await;
@@ -158,8 +158,9 @@ async fn a_snapshot_piece_that_leaves_a_gap_is_refused() {
     assert_eq!(send_snapshot_piece(&raft, 20, false).await, mismatch(0, 20));
 }
 
-/// Regression (invariant W1): each of these votes made openraft panic, at once or at the next election. The first vote names a second
-/// leader for term 5, which can happen after a disk is restored from a backup.
+/// Regression (invariant W1): each of these votes made openraft panic, at once or at the next
+/// election. The first vote names a second leader for term 5, which can happen after a disk is
+/// restored from a backup.
 #[tokio::test]
 async fn a_malformed_vote_or_a_second_leader_of_a_term_is_refused() {
     for (term, voted_for, refusal) in [
@@ -192,8 +193,9 @@ async fn a_malformed_vote_or_a_second_leader_of_a_term_is_refused() {
     }
 }
 
-/// Regression (invariant W1): openraft orders log ids by term first, so (term 4, index 100) sorts before (term 5, index 0). openraft
-/// therefore accepted a commit id beyond the end of the log, and tried to apply entries that did not exist.
+/// Regression (invariant W1): openraft orders log ids by term first, so (term 4, index 100) sorts
+/// before (term 5, index 0). openraft therefore accepted a commit id beyond the end of the log, and
+/// tried to apply entries that did not exist.
 #[tokio::test]
 async fn a_commit_id_with_an_older_term_but_a_higher_index_is_refused() {
     let raft = start_node().await;
@@ -223,7 +225,8 @@ fn leader_vote(term: u64) -> VoteRecord {
     }
 }
 
-/// Builds an append from the leader of `term`, with one entry for each of `terms`. The first `committed` entries are committed.
+/// Builds an append from the leader of `term`, with one entry for each of `terms`. The first
+/// `committed` entries are committed.
 fn append_call(term: u64, terms: &[u64], committed: usize) -> Call {
     let ids = terms.iter().zip(0..);
     let ids = ids.map(|(&term, index)| LogIdRecord { term, index });
@@ -252,7 +255,8 @@ async fn start_node_with_committed_entries() -> Raft {
     raft
 }
 
-/// Regression: a node refused entries that contradicted its committed log (a fork), but later accepted a snapshot of the conflicting log.
+/// Regression: a node refused entries that contradicted its committed log (a fork), but later
+/// accepted a snapshot of the conflicting log.
 #[tokio::test]
 async fn a_diverged_node_refuses_snapshots_until_the_leaders_log_agrees_with_its_own() {
     let raft = start_node_with_committed_entries().await;
@@ -261,8 +265,8 @@ async fn a_diverged_node_refuses_snapshots_until_the_leaders_log_agrees_with_its
         REFUSED_FOR_DIVERGED_LOG
     );
     for term in [6, 7] {
-        // The node accepts the first entry, which its log shares with the leader's log. The logs still differ after that entry, so the node
-        // must keep refusing snapshots.
+        // The node accepts the first entry, which its log shares with the leader's log. The logs
+        // still differ after that entry, so the node must keep refusing snapshots.
         assert_eq!(
             send_call(&raft, append_call(term, &[1], 1)).await,
             APPEND_ACCEPTED
@@ -283,8 +287,8 @@ async fn a_diverged_node_refuses_snapshots_until_the_leaders_log_agrees_with_its
     assert_eq!(answer, Answer::Snapshot { vote });
 }
 
-/// Regression: a restart made a node forget that the leader's log contradicted its own committed entries (a fork). The node then accepted
-/// the leader's snapshot.
+/// Regression: a restart made a node forget that the leader's log contradicted its own committed
+/// entries (a fork). The node then accepted the leader's snapshot.
 #[tokio::test]
 async fn the_divergence_marker_survives_a_restart_and_is_removed_when_the_logs_agree() {
     let fs = MemoryFs::default();
@@ -318,7 +322,8 @@ async fn the_divergence_marker_survives_a_restart_and_is_removed_when_the_logs_a
     timeout(patience, until_marked(false)).await.unwrap();
 }
 
-/// Regression: only appends were compared with the log, so the node accepted a snapshot that contradicted its committed entries.
+/// Regression: only appends were compared with the log, so the node accepted a snapshot that
+/// contradicted its committed entries.
 #[tokio::test]
 async fn a_snapshot_that_contradicts_committed_entries_is_refused_as_diverged() {
     for (term, index) in [(6, 1), (4, 9)] {

@@ -1,9 +1,11 @@
 //! The file `durable`, which records how far the log has been synced.
 //!
-//! Without this file, recovery could not notice that the end of the log was zeroed, cut off or removed.
+//! Without this file, recovery could not notice that the end of the log was zeroed, cut off or
+//! removed.
 //!
-//! The writer updates `durable` after it has synced the log, but syncs `durable` only at a clean shutdown. After a crash, the recorded
-//! position may therefore be too low, but never too high. Recovery ignores the file if it is missing or unreadable.
+//! The writer updates `durable` after it has synced the log, but syncs `durable` only at a clean
+//! shutdown. After a crash, the recorded position may therefore be too low, but never too high.
+//! Recovery ignores the file if it is missing or unreadable.
 
 use std::io;
 use std::path::Path;
@@ -59,8 +61,8 @@ impl SyncedEnd {
     }
 }
 
-/// Writes the file named `durable`, which records how far the log has been synced. I/O errors are ignored, because the log is correct
-/// without the file, and a full disk must not stop a node.
+/// Writes the file named `durable`, which records how far the log has been synced. I/O errors are
+/// ignored, because the log is correct without the file, and a full disk must not stop a node.
 #[derive(Debug)]
 pub(super) struct SyncedEndFile(Option<Arc<dyn File>>);
 

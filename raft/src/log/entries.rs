@@ -1,7 +1,8 @@
 //! The entries that the log holds now, in memory or as slices of mapped segments.
 //!
-//! The indexes are consecutive. A purge removes entries from the front, and the remaining entries start right after the last purged index.
-//! A log that has never been purged may start at any index.
+//! The indexes are consecutive. A purge removes entries from the front, and the remaining entries
+//! start right after the last purged index. A log that has never been purged may start at any
+//! index.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -15,20 +16,22 @@ use crate::archive::LogIdRecord;
 pub(super) struct StoredEntry {
     pub(super) term: u64,
     pub(super) archive: Bytes,
-    /// The checksum of the entry's bytes in `archive`. Each read verifies it, because the bytes may be in a memory-mapped file, which can
-    /// be damaged after it was written.
+    /// The checksum of the entry's bytes in `archive`. Each read verifies it, because the bytes may
+    /// be in a memory-mapped file, which can be damaged after it was written.
     pub(super) checksum: u32,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     purged: Option<LogIdRecord>,
-    /// The log index of the first entry in `slots`. The value has no meaning while `slots` is empty.
+    /// The log index of the first entry in `slots`. The value has no meaning while `slots` is
+    /// empty.
     first: u64,
     slots: VecDeque<StoredEntry>,
 }
 
-/// Whether the entry at an index has been purged (`Purged`), is in the log (`Held`), or has not been appended yet (`Free`).
+/// Whether the entry at an index has been purged (`Purged`), is in the log (`Held`), or has not
+/// been appended yet (`Free`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum EntryPresence {
     Purged,
@@ -100,13 +103,15 @@ impl Entries {
 
     /// Replays a truncation from index `since` during recovery.
     ///
-    /// The segment that held entry `since` may have been deleted after the truncation, so that the entry counts as purged. In that case
-    /// `purged` moves back to `since - 1`. Otherwise recovery could not append the entries that were written after the truncation.
+    /// The segment that held entry `since` may have been deleted after the truncation, so that the
+    /// entry counts as purged. In that case `purged` moves back to `since - 1`. Otherwise recovery
+    /// could not append the entries that were written after the truncation.
     pub(super) fn replay_truncate(&mut self, since: u64) {
         self.truncate(since);
         if self.purged.is_some_and(|purged| purged.index >= since) {
-            // The term of entry `since - 1` is unknown, because its segment has been deleted. Use 0 as a placeholder. The purge that
-            // deleted the segment comes later in the log, and replaying it replaces this value.
+            // The term of entry `since - 1` is unknown, because its segment has been deleted. Use 0
+            // as a placeholder. The purge that deleted the segment comes later in the log, and
+            // replaying it replaces this value.
             self.purged = since
                 .checked_sub(1)
                 .map(|index| LogIdRecord { term: 0, index });
@@ -126,7 +131,8 @@ impl Entries {
         self.first = if self.slots.is_empty() {
             upto.index + 1
         } else {
-            // Never move `first` back. It can already be above `upto.index + 1`, in which case no entry was dropped.
+            // Never move `first` back. It can already be above `upto.index + 1`, in which case no
+            // entry was dropped.
             self.first.max(upto.index + 1)
         };
         self.purged = Some(upto);
@@ -157,8 +163,9 @@ impl Entries {
 
     /// Whether an entry with `id` conflicts with this log's entries up to `committed`.
     ///
-    /// Terms never decrease within a log. So an entry after `committed` conflicts if its term is lower than that of `committed`, and an
-    /// entry before the last purged entry conflicts if its term is higher than that of the last purged entry.
+    /// Terms never decrease within a log. So an entry after `committed` conflicts if its term is
+    /// lower than that of `committed`, and an entry before the last purged entry conflicts if its
+    /// term is higher than that of the last purged entry.
     pub(super) fn contradicts_committed(&self, id: LogIdRecord, committed: LogIdRecord) -> bool {
         if id.index > committed.index {
             return id.term < committed.term;
@@ -173,7 +180,8 @@ impl Entries {
         }
     }
 
-    /// Iterates over the entries whose indexes are in `range`. Indexes that the log does not hold are skipped.
+    /// Iterates over the entries whose indexes are in `range`. Indexes that the log does not hold
+    /// are skipped.
     pub(super) fn range(&self, range: Range<u64>) -> impl Iterator<Item = &StoredEntry> {
         let at = |index: u64| {
             let offset = index.saturating_sub(self.first);
@@ -186,8 +194,8 @@ impl Entries {
         self.slots.range(start..end.max(start))
     }
 
-    /// Replaces the heap copy of entry `id` with `archive`, which holds the same bytes in the memory-mapped segment file. Does nothing
-    /// if the log no longer holds `id`.
+    /// Replaces the heap copy of entry `id` with `archive`, which holds the same bytes in the
+    /// memory-mapped segment file. Does nothing if the log no longer holds `id`.
     pub(super) fn replace_entry_bytes(&mut self, id: LogIdRecord, archive: Bytes) {
         let Some(offset) = id.index.checked_sub(self.first) else {
             return;
@@ -226,8 +234,9 @@ mod tests {
             (id(4, 11), true),
             (id(5, 12), false),
             (id(6, 12), true),
-            // The log is committed up to index 12, in term 5. Above that index, an entry of a later term is no conflict, because a later
-            // leader may replace uncommitted entries. An entry of an earlier term is a conflict, because terms never decrease within a log.
+            // The log is committed up to index 12, in term 5. Above that index, an entry of a later
+            // term is no conflict, because a later leader may replace uncommitted entries. An entry
+            // of an earlier term is a conflict, because terms never decrease within a log.
             (id(6, 13), false),
             (id(4, 13), true),
             (id(4, 99), true),

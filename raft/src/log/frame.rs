@@ -1,7 +1,9 @@
-//! Encodes and decodes the frames of the log. A frame has a fixed-size header, an rkyv archive as its body, and zero padding.
+//! Encodes and decodes the frames of the log. A frame has a fixed-size header, an rkyv archive as
+//! its body, and zero padding.
 //!
-//! Each header includes the previous frame's checksum, and the sequence numbers increase by one across all segments. Recovery can
-//! therefore detect a missing frame, and a stale frame that a crash has left behind. docs/formats/raft-log.md describes the layout.
+//! Each header includes the previous frame's checksum, and the sequence numbers increase by one
+//! across all segments. Recovery can therefore detect a missing frame, and a stale frame that a
+//! crash has left behind. docs/formats/raft-log.md describes the layout.
 
 use crate::archive::{self, EntryRecord, LogIdRecord, VoteRecord};
 use crate::cursor::Cursor;
@@ -12,10 +14,12 @@ pub(crate) const HEADER_SIZE: usize = 32;
 /// Each frame starts at a multiple of this many bytes.
 pub(crate) const ALIGNMENT: usize = 16;
 
-/// The decoded content of a frame. An entry's payload is not decoded here, because it is read in place later.
+/// The decoded content of a frame. An entry's payload is not decoded here, because it is read in
+/// place later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// The first frame of a segment. It repeats the state that would otherwise be lost when earlier segments are removed.
+    /// The first frame of a segment. It repeats the state that would otherwise be lost when earlier
+    /// segments are removed.
     Segment(SegmentHeaderRecord),
     /// An entry with this id. The frame's body holds the whole entry.
     Entry(LogIdRecord),
@@ -64,7 +68,8 @@ pub(crate) struct Frame {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FrameError {
-    /// There is no frame at this position: the header's bytes are all zero, or the segment ends here.
+    /// There is no frame at this position: the header's bytes are all zero, or the segment ends
+    /// here.
     Empty,
     /// A newer release wrote the frame, with this format version.
     Newer(u8),
@@ -92,8 +97,9 @@ pub(crate) fn padded_frame_size(body: usize) -> usize {
     (HEADER_SIZE + body).next_multiple_of(ALIGNMENT)
 }
 
-/// Appends a frame to `out`. `chain_state` supplies the frame's sequence number and the previous frame's checksum, and is then advanced.
-/// `durable` is the number of bytes at the start of the segment that have been synced.
+/// Appends a frame to `out`. `chain_state` supplies the frame's sequence number and the previous
+/// frame's checksum, and is then advanced. `durable` is the number of bytes at the start of the
+/// segment that have been synced.
 pub(crate) fn encode(
     out: &mut Vec<u8>,
     chain_state: &mut FrameChainState,
@@ -168,7 +174,8 @@ pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameErro
     if hasher.finalize() != checksum {
         return Err(Invalid("the checksum does not match"));
     }
-    // Check the version after the checksum, so that a damaged version byte is not mistaken for a newer format.
+    // Check the version after the checksum, so that a damaged version byte is not mistaken for a
+    // newer format.
     if version != VERSION {
         return Err(Newer(version));
     }
@@ -184,7 +191,8 @@ pub(crate) fn decode(segment: &[u8], position: usize) -> Result<Frame, FrameErro
     })
 }
 
-/// Decodes the frame at `position`, and checks its sequence number and its predecessor's checksum against `chain_state`. Then advances `chain_state`.
+/// Decodes the frame at `position`, and checks its sequence number and its predecessor's checksum
+/// against `chain_state`. Then advances `chain_state`.
 pub(crate) fn decode_chained(
     segment: &[u8],
     position: usize,

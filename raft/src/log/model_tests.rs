@@ -1,4 +1,5 @@
-//! Compares the log with a simple in-memory model, over random sequences of operations and restarts.
+//! Compares the log with a simple in-memory model, over random sequences of operations and
+//! restarts.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,13 +19,15 @@ use crate::types::{ClusterId, DirectoryId, NodeId};
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Raise the term by the second field, then append one command for each size in the first field.
+    /// Raise the term by the second field, then append one command for each size in the first
+    /// field.
     Append(Vec<usize>, u64),
     /// Cut up to this many uncommitted entries off the end.
     Truncate(usize),
     /// Drop this many entries at the front.
     Purge(usize),
-    /// Purges the whole log, as installing a snapshot does. The purge extends this many indexes beyond the log's next index.
+    /// Purges the whole log, as installing a snapshot does. The purge extends this many indexes
+    /// beyond the log's next index.
     PurgeBeyondEnd(u64),
     Vote(u64),
     Commit(usize),
@@ -108,7 +111,8 @@ async fn apply_step(log: &mut LogStore, fs: &MemoryFs, model: &mut Model, step: 
             let keep = model.entries.len().saturating_sub(count).max(fixed);
             if keep < model.entries.len() {
                 model.entries.truncate(keep);
-                // Raise the term, so that later appends at the truncated indexes get different log ids.
+                // Raise the term, so that later appends at the truncated indexes get different log
+                // ids.
                 model.term += 1;
                 log.truncate_after(model.last_id().map(Into::into))
                     .await
@@ -152,8 +156,9 @@ async fn apply_step(log: &mut LogStore, fs: &MemoryFs, model: &mut Model, step: 
             log.seal_active_segment().await.unwrap();
         }
         Step::Reopen => {
-            // Save a vote to force any pending truncation to disk, which `flush` alone would not do. Production code needs no such
-            // step: if a restart loses a truncation, openraft truncates again.
+            // Save a vote to force any pending truncation to disk, which `flush` alone would not
+            // do. Production code needs no such step: if a restart loses a truncation, openraft
+            // truncates again.
             let vote = Vote::new(model.term, NodeId(2));
             model.vote = Some(vote);
             log.save_vote(&vote).await.unwrap();
@@ -189,8 +194,9 @@ async fn assert_matches_model(log: &mut LogStore, model: &Model) {
     assert_eq!(committed.map(LogIdRecord::from), model.committed);
 }
 
-/// Invariant Q1: the log must write an entry before the frame that marks it as committed, even if the other nodes committed it earlier.
-/// Otherwise, after a power failure, a stale entry at the same index could count as committed.
+/// Invariant Q1: the log must write an entry before the frame that marks it as committed, even if
+/// the other nodes committed it earlier. Otherwise, after a power failure, a stale entry at the
+/// same index could count as committed.
 #[tokio::test(start_paused = true)]
 async fn the_committed_index_is_written_after_its_entry() {
     let fs = MemoryFs::default();
@@ -206,13 +212,13 @@ async fn the_committed_index_is_written_after_its_entry() {
     let path = PathBuf::from("/log").join(super::segment::file_name(1));
     let bytes = crate::fs::read_all(&fs, &path).unwrap();
     let find = |part: &[u8]| bytes.windows(part.len()).position(|it| it == part).unwrap();
-    // The id occurs in the `Committed` frame, and also in the entry's frame, after the command. So if the id's first occurrence comes
-    // after the command, the entry was written first.
+    // The id occurs in the `Committed` frame, and also in the entry's frame, after the command. So
+    // if the id's first occurrence comes after the command, the entry was written first.
     assert!(find(b"the command") < find(&crate::archive::to_bytes(&id)));
 }
 
-/// Regression: a leader applied and acknowledged entries before it had written them to its own disk. If the quorum was then recovered
-/// from that disk, the entries were lost.
+/// Regression: a leader applied and acknowledged entries before it had written them to its own
+/// disk. If the quorum was then recovered from that disk, the entries were lost.
 #[tokio::test(start_paused = true)]
 async fn an_entry_is_sent_at_once_and_applied_only_when_it_is_durable() {
     let mut log = open_log(&MemoryFs::default());

@@ -1,8 +1,10 @@
-//! Opens the log after a shutdown or a crash, by replaying its segments and finding the position for the next write.
+//! Opens the log after a shutdown or a crash, by replaying its segments and finding the position
+//! for the next write.
 //!
-//! The writer starts a segment only after the previous one is fully synced. An incomplete write (a torn tail) can therefore occur only in
-//! the last segment, and an invalid frame in an earlier segment is damage. An invalid frame in the last segment is also damage if a later
-//! frame or the file `durable` shows that it had been synced.
+//! The writer starts a segment only after the previous one is fully synced. An incomplete write (a
+//! torn tail) can therefore occur only in the last segment, and an invalid frame in an earlier
+//! segment is damage. An invalid frame in the last segment is also damage if a later frame or the
+//! file `durable` shows that it had been synced.
 //!
 //! Recovery changes no segment until it has checked all of them.
 
@@ -36,10 +38,12 @@ pub(super) struct RecoveredLog {
     pub(super) durable: SyncedEndFile,
 }
 
-/// The size limit of a new log's first segment, in bytes. It is small because startup waits for this segment to be preallocated.
+/// The size limit of a new log's first segment, in bytes. It is small because startup waits for
+/// this segment to be preallocated.
 const FIRST_SEGMENT_SIZE_MAX: u32 = 256 << 10;
 
-/// Reads the log in `dir`, or creates an empty log there. Removes an incomplete write (a torn tail) from the end of the log.
+/// Reads the log in `dir`, or creates an empty log there. Removes an incomplete write (a torn tail)
+/// from the end of the log.
 pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<RecoveredLog, StartError> {
     fs.create_dir(dir)
         .map_err(io_error_mapper("create directory", dir))?;
@@ -67,16 +71,17 @@ pub(super) fn open(fs: &dyn Fs, dir: &Path, segment_size: u32) -> Result<Recover
     Ok(replay.finish(active, has_spare, SyncedEndFile::open(fs, dir)))
 }
 
-/// Checks the log in `dir` as [`open`] does, without changing it. Returns the index of the last purged entry.
+/// Checks the log in `dir` as [`open`] does, without changing it. Returns the index of the last
+/// purged entry.
 pub(crate) fn verify(fs: &dyn Fs, dir: &Path) -> Result<Option<u64>, StartError> {
     let names = fs::list_or_empty(fs, dir).map_err(io_error_mapper("list", dir))?;
     let (replay, _) = replay_segments(fs, dir, &split_segment_numbers_at_last_gap(&names).1)?;
     Ok(replay.entries.last_purged().map(|id| id.index))
 }
 
-/// Appends `.aside` to the names of the log's files, so that the node no longer loads them. The file `durable`, which records how far the
-/// log was synced, is renamed after the segments. If a crash interrupts the renames, it lets the next start detect that segments are
-/// missing.
+/// Appends `.aside` to the names of the log's files, so that the node no longer loads them. The
+/// file `durable`, which records how far the log was synced, is renamed after the segments. If a
+/// crash interrupts the renames, it lets the next start detect that segments are missing.
 pub(crate) fn rename_log_files_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
     let names = fs::list_or_empty(fs, dir)?;
     let segments = segment::parse_sorted_numbers(&names)
@@ -87,7 +92,8 @@ pub(crate) fn rename_log_files_aside(fs: &dyn Fs, dir: &Path) -> io::Result<()> 
     fs::rename_with_aside_suffix(fs, dir, segments.chain(durable))
 }
 
-/// Replays the segments with the given `numbers`. Returns the resulting state of the log, and a description of the last segment.
+/// Replays the segments with the given `numbers`. Returns the resulting state of the log, and a
+/// description of the last segment.
 fn replay_segments(
     fs: &dyn Fs,
     dir: &Path,
@@ -95,8 +101,9 @@ fn replay_segments(
 ) -> Result<(ReplayedLogState, Option<LastSegment>), StartError> {
     let mut replay = ReplayedLogState::new();
     let mut tail = None;
-    // Read the file `durable`, which records how far the log is synced, before reading the segments. The node may be running and appending
-    // frames. If the file were read afterwards, it could include frames that the replay did not see, which would be reported as lost.
+    // Read the file `durable`, which records how far the log is synced, before reading the
+    // segments. The node may be running and appending frames. If the file were read afterwards, it
+    // could include frames that the replay did not see, which would be reported as lost.
     let durable = SyncedEnd::read(fs, dir);
     if let Some((last, sealed)) = numbers.split_last() {
         for number in sealed {
@@ -122,8 +129,9 @@ fn replay_segments(
     Ok((replay, tail))
 }
 
-/// Parses the segment numbers in `names`, and returns the numbers before and after the last gap in the numbering. Without a gap, the
-/// first list is empty. A gap is deliberate: when the log is rebuilt, it skips a number to mark all earlier segments as obsolete.
+/// Parses the segment numbers in `names`, and returns the numbers before and after the last gap in
+/// the numbering. Without a gap, the first list is empty. A gap is deliberate: when the log is
+/// rebuilt, it skips a number to mark all earlier segments as obsolete.
 fn split_segment_numbers_at_last_gap(names: &[String]) -> (Vec<u64>, Vec<u64>) {
     let mut numbers = segment::parse_sorted_numbers(names);
     let mut pairs = numbers.iter().zip(numbers.iter().skip(1));
@@ -230,7 +238,8 @@ impl LastSegment {
             file.write_at(position_as_u64(self.end), &vec![0; self.torn_size])
                 .map_err(io_error_mapper("repair segment", &path))?;
         }
-        // The replay may include frames that a killed process wrote but never synced. Make them durable before the node relies on them.
+        // The replay may include frames that a killed process wrote but never synced. Make them
+        // durable before the node relies on them.
         file.sync()
             .map_err(io_error_mapper("sync segment", &path))?;
         Ok(ActiveSegment {
@@ -252,7 +261,8 @@ struct ReplayedLogState {
     purged: Option<LogIdRecord>,
     chain_state: FrameChainState,
     has_begun: bool,
-    /// The id of the entry that precedes the oldest segment on disk, as recorded in that segment's header.
+    /// The id of the entry that precedes the oldest segment on disk, as recorded in that segment's
+    /// header.
     last_before_first_segment: Option<LogIdRecord>,
     sealed: Vec<SealedSegment>,
 }
@@ -301,7 +311,8 @@ impl ReplayedLogState {
         Ok(())
     }
 
-    /// Checks that all entries before the first segment were purged. Otherwise segments are missing.
+    /// Checks that all entries before the first segment were purged. Otherwise segments are
+    /// missing.
     fn check_oldest_segments_not_missing(&self, path: &Path) -> Result<(), StartError> {
         let last_before_first_segment = self.last_before_first_segment.map(|id| id.index);
         if last_before_first_segment <= self.purged.map(|id| id.index) {
@@ -361,8 +372,9 @@ impl<'a> SegmentReplayer<'a> {
         }
     }
 
-    /// Applies the segment's frames to `replay` until no further frame can be decoded. `Ok` holds the reason why decoding stopped, which is
-    /// `FrameError::Empty` at the normal end of a segment.
+    /// Applies the segment's frames to `replay` until no further frame can be decoded. `Ok` holds
+    /// the reason why decoding stopped, which is `FrameError::Empty` at the normal end of a
+    /// segment.
     fn replay_frames(&mut self, replay: &mut ReplayedLogState) -> Result<FrameError, StartError> {
         loop {
             let chain_state_before = replay.chain_state;
@@ -400,7 +412,8 @@ impl<'a> SegmentReplayer<'a> {
         if replay.has_begun {
             return frame::decode_chained(self.content, self.position, &mut replay.chain_state);
         }
-        // The first frame of the oldest segment has no predecessor, so its sequence number and its predecessor's checksum are not checked.
+        // The first frame of the oldest segment has no predecessor, so its sequence number and its
+        // predecessor's checksum are not checked.
         let frame = frame::decode(self.content, self.position)?;
         replay.chain_state = FrameChainState {
             sequence: frame.sequence + 1,
@@ -409,7 +422,8 @@ impl<'a> SegmentReplayer<'a> {
         Ok(frame)
     }
 
-    /// Whether the replay stopped in a part of the log that is known to have been synced. The evidence comes from later frames.
+    /// Whether the replay stopped in a part of the log that is known to have been synced. The
+    /// evidence comes from later frames.
     fn has_stopped_within_synced_data(&self, chain_state: FrameChainState) -> bool {
         if self.starts_after_sequence_gap(chain_state) {
             return true;
@@ -427,11 +441,13 @@ impl<'a> SegmentReplayer<'a> {
             })
     }
 
-    /// Whether the replay stopped at this segment's first frame, because that frame's sequence number is too high. The previous segment
-    /// must then have lost synced frames, since a segment is fully synced before the next is started.
+    /// Whether the replay stopped at this segment's first frame, because that frame's sequence
+    /// number is too high. The previous segment must then have lost synced frames, since a segment
+    /// is fully synced before the next is started.
     ///
-    /// The usual evidence that lost bytes had been synced is a later frame's `durable` field. That evidence may be missing here, because
-    /// the field is 0 in all frames of a segment's first write.
+    /// The usual evidence that lost bytes had been synced is a later frame's `durable` field. That
+    /// evidence may be missing here, because the field is 0 in all frames of a segment's first
+    /// write.
     fn starts_after_sequence_gap(&self, chain_state: FrameChainState) -> bool {
         let first = frame::decode(self.content, self.position);
         self.position == 0 && first.is_ok_and(|first| first.sequence > chain_state.sequence)

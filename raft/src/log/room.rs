@@ -1,14 +1,16 @@
 //! Tracks how many bytes the log can accept without allocating disk space.
 //!
-//! Until the next segment has been preallocated, only the free part of the active segment is available. A write that needs more would
-//! block the log if the disk is full. Successful writes do not prove that the disk has free space, because they use preallocated bytes.
+//! Until the next segment has been preallocated, only the free part of the active segment is
+//! available. A write that needs more would block the log if the disk is full. Successful writes do
+//! not prove that the disk has free space, because they use preallocated bytes.
 
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
 use tokio::sync::watch;
 
-/// The space in the active segment that ordinary entries (commands) may not use until the next segment has been preallocated.
-/// Elections need that space for votes and for a new leader's first entry.
+/// The space in the active segment that ordinary entries (commands) may not use until the next
+/// segment has been preallocated. Elections need that space for votes and for a new leader's first
+/// entry.
 const BYTES_RESERVED_FOR_ELECTIONS: usize = 64 << 10;
 /// The approximate overhead of the frame around a command, in bytes.
 const FRAME_OVERHEAD: usize = 128;
@@ -27,10 +29,12 @@ pub(super) enum PreallocationState {
 pub(super) struct FreeSpace {
     /// Bytes left in the active segment.
     left: AtomicU32,
-    /// The bytes reserved by proposals in progress. They are tracked here because `left` decreases only when an entry is written.
+    /// The bytes reserved by proposals in progress. They are tracked here because `left` decreases
+    /// only when an entry is written.
     claimed: AtomicUsize,
     next: watch::Sender<PreallocationState>,
-    /// Whether a write is waiting for disk space. On a copy-on-write file system, this can happen even in a preallocated segment.
+    /// Whether a write is waiting for disk space. On a copy-on-write file system, this can happen
+    /// even in a preallocated segment.
     is_blocked: watch::Sender<bool>,
 }
 
@@ -81,7 +85,8 @@ impl FreeSpace {
         self.claimed.load(Ordering::Relaxed)
     }
 
-    /// Whether `size` more bytes fit into the active segment, without using the space reserved for pending proposals and for elections.
+    /// Whether `size` more bytes fit into the active segment, without using the space reserved for
+    /// pending proposals and for elections.
     pub(super) fn fits_in_active_segment(&self, size: usize) -> bool {
         let left = usize::try_from(self.left.load(Ordering::Relaxed)).unwrap_or(0);
         size.saturating_add(self.reserved_bytes())
@@ -89,15 +94,16 @@ impl FreeSpace {
             <= left
     }
 
-    /// Whether the log can accept `size` more bytes. A preallocated next segment is assumed to be large enough. Returns `false` while a
-    /// write is waiting for disk space.
+    /// Whether the log can accept `size` more bytes. A preallocated next segment is assumed to be
+    /// large enough. Returns `false` while a write is waiting for disk space.
     pub(super) fn can_accept_bytes(&self, size: usize) -> bool {
         let is_there =
             self.fits_in_active_segment(size) || *self.next.borrow() == PreallocationState::Ready;
         is_there && !*self.is_blocked.borrow()
     }
 
-    /// Waits until the preallocation of the next segment has succeeded or failed, or a write is blocked.
+    /// Waits until the preallocation of the next segment has succeeded or failed, or a write is
+    /// blocked.
     pub(super) async fn wait_for_preallocation(&self) {
         let mut next = self.next.subscribe();
         let mut blocked = self.is_blocked.subscribe();

@@ -25,8 +25,8 @@ fn open_log(memory: &MemoryFs) -> LogStore {
     LogStore::open(&fs, PathBuf::from("/log"), &config, None).unwrap()
 }
 
-/// Regression: a node that started on a full disk accepted commands because no write had failed yet. It then exited when the active segment
-/// filled up.
+/// Regression: a node that started on a full disk accepted commands because no write had failed
+/// yet. It then exited when the active segment filled up.
 #[tokio::test]
 #[expect(
     clippy::await_holding_lock,
@@ -53,7 +53,8 @@ async fn a_command_that_overflows_the_active_segment_waits_for_preallocation() {
     assert_eq!(at_once(1 << 10).await, Ok(true));
     assert!(!log.is_disk_full());
     assert!(at_once(5 << 10).await.is_err());
-    // Commands may use 4 KiB of the active segment. After a proposal has reserved 3 KiB plus overhead, another 1 KiB no longer fits.
+    // Commands may use 4 KiB of the active segment. After a proposal has reserved 3 KiB plus
+    // overhead, another 1 KiB no longer fits.
     let claim = log.reserve_space(3 << 10).await.unwrap();
     assert!(at_once(1 << 10).await.is_err());
     drop(claim);
@@ -64,8 +65,8 @@ async fn a_command_that_overflows_the_active_segment_waits_for_preallocation() {
     assert_eq!(at_once(5 << 10).await, Ok(true));
 }
 
-/// A follower calls `ensure_preallocated_space` before it accepts entries. That call must preallocate a segment that is large enough for
-/// the entries.
+/// A follower calls `ensure_preallocated_space` before it accepts entries. That call must
+/// preallocate a segment that is large enough for the entries.
 #[tokio::test]
 async fn space_for_a_large_entry_is_preallocated_before_the_entry_is_accepted() {
     let memory = MemoryFs::default();
@@ -83,7 +84,8 @@ async fn space_for_a_large_entry_is_preallocated_before_the_entry_is_accepted() 
     assert_eq!(byte, [7]);
 }
 
-/// Regression: stall detection timed only writes. A leader whose disk hung while preallocating a segment kept leading but applied nothing.
+/// Regression: stall detection timed only writes. A leader whose disk hung while preallocating a
+/// segment kept leading but applied nothing.
 #[tokio::test]
 #[expect(
     clippy::await_holding_lock,
@@ -112,7 +114,8 @@ async fn a_disk_that_hangs_between_two_writes_stalls_the_log() {
 async fn a_sync_that_finds_the_disk_full_is_not_retried() {
     let memory = MemoryFs::default();
     let mut log = open_log(&memory);
-    // Wait until the next segment is preallocated, so that the injected failure hits the sync of the entry.
+    // Wait until the next segment is preallocated, so that the injected failure hits the sync of
+    // the entry.
     assert!(log.ensure_preallocated_space(400 << 10).await);
     memory.fails_next_sync.store(true, Ordering::SeqCst);
     let entry = Entry {

@@ -1,7 +1,9 @@
-//! Rebuilds the damaged log of a single-node quorum, provided that the damage has destroyed no entry.
+//! Rebuilds the damaged log of a single-node quorum, provided that the damage has destroyed no
+//! entry.
 //!
-//! The intact frames must hold every entry after the snapshot. The end of the log must also be known, either from the intact frames or from
-//! the file `durable`. A lost vote does no harm, because no other node has relied on the vote.
+//! The intact frames must hold every entry after the snapshot. The end of the log must also be
+//! known, either from the intact frames or from the file `durable`. A lost vote does no harm,
+//! because no other node has relied on the vote.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,8 +28,9 @@ pub(crate) struct IntactFrames {
     numbers: Vec<u64>,
     durable: Option<SyncedEnd>,
     entries: BTreeMap<u64, EntryRecord>,
-    /// The runs of entries that were collected before `entries`, oldest first. A new run starts wherever two or more consecutive frames are
-    /// lost, because those frames may have truncated and replaced entries of the previous run.
+    /// The runs of entries that were collected before `entries`, oldest first. A new run starts
+    /// wherever two or more consecutive frames are lost, because those frames may have truncated
+    /// and replaced entries of the previous run.
     earlier: Vec<BTreeMap<u64, EntryRecord>>,
     term: u64,
     /// The sequence number of the last intact frame, or 0 if there is none.
@@ -38,9 +41,9 @@ pub(crate) struct IntactFrames {
     last_lost: u64,
 }
 
-/// Rebuilds the damaged log in `dir`: copies the entries after `snapshot` into one new segment, and renames the old segments to
-/// `NAME.aside`. Returns `false` and changes nothing if the damage may have destroyed one of those entries, or if `node` is not the
-/// quorum's only member.
+/// Rebuilds the damaged log in `dir`: copies the entries after `snapshot` into one new segment, and
+/// renames the old segments to `NAME.aside`. Returns `false` and changes nothing if the damage may
+/// have destroyed one of those entries, or if `node` is not the quorum's only member.
 pub(crate) fn salvage_single_node_log(
     fs: &dyn Fs,
     dir: &Path,
@@ -79,7 +82,8 @@ impl IntactFrames {
         Ok(intact)
     }
 
-    /// Writes `self.entries` into a new segment that starts after the entry `base`. Renames the old segments to `NAME.aside`.
+    /// Writes `self.entries` into a new segment that starts after the entry `base`. Renames the old
+    /// segments to `NAME.aside`.
     pub(crate) fn rewrite_log(
         &self,
         fs: &dyn Fs,
@@ -87,8 +91,8 @@ impl IntactFrames {
         base: Option<LogIdRecord>,
         node: NodeId,
     ) -> io::Result<()> {
-        // Skip one segment number. Recovery ignores all segments before a gap in the numbering, so creating the new segment replaces
-        // all the old ones atomically.
+        // Skip one segment number. Recovery ignores all segments before a gap in the numbering, so
+        // creating the new segment replaces all the old ones atomically.
         let number = self.numbers.last().map_or(1, |last| last + 2);
         let frames = self.encode_segment(number, base, node);
         let size = u32::try_from(frames.len() + FREE_BYTES_IN_REBUILT_SEGMENT)
@@ -101,8 +105,9 @@ impl IntactFrames {
         )
     }
 
-    /// Takes the collected entries, oldest first, split into parts wherever two or more consecutive frames are lost.
-    /// Those lost frames may have truncated and replaced the last entries of the part before them.
+    /// Takes the collected entries, oldest first, split into parts wherever two or more consecutive
+    /// frames are lost. Those lost frames may have truncated and replaced the last entries of the
+    /// part before them.
     pub(crate) fn take_entries_split_at_lost_frames(&mut self) -> Vec<BTreeMap<u64, EntryRecord>> {
         let mut runs = std::mem::take(&mut self.earlier);
         runs.push(std::mem::take(&mut self.entries));
@@ -114,7 +119,8 @@ impl IntactFrames {
         self.term
     }
 
-    /// The index after the last synced entry, as recorded in the file named `durable`. Returns 0 if that file could not be read.
+    /// The index after the last synced entry, as recorded in the file named `durable`. Returns 0 if
+    /// that file could not be read.
     pub(crate) fn synced_end_index(&self) -> u64 {
         self.durable.map_or(0, |durable| durable.log_end)
     }
@@ -127,8 +133,9 @@ impl IntactFrames {
                 position += ALIGNMENT;
                 continue;
             };
-            // If two or more frames are missing here, one could have truncated the log and the next could have appended a replacement
-            // entry. The entries collected so far may then be stale, so keep them separate from the entries that follow.
+            // If two or more frames are missing here, one could have truncated the log and the next
+            // could have appended a replacement entry. The entries collected so far may then be
+            // stale, so keep them separate from the entries that follow.
             if frame.sequence - self.last_frame > 2 {
                 self.earlier.push(std::mem::take(&mut self.entries));
             }
@@ -151,7 +158,8 @@ impl IntactFrames {
         }
     }
 
-    /// If frames are missing between the last intact frame and `sequence`, sets `last_lost` to the highest missing sequence number.
+    /// If frames are missing between the last intact frame and `sequence`, sets `last_lost` to the
+    /// highest missing sequence number.
     fn note_lost_frames_before(&mut self, sequence: u64) {
         if sequence > self.last_frame + 1 {
             self.last_lost = sequence - 1;
@@ -166,8 +174,9 @@ impl IntactFrames {
         })
     }
 
-    /// Whether every entry after `base` is intact, up to the end of the log. Frames that were lost after the last intact entry could have
-    /// held more entries. In that case the file `durable`, which records the log's synced end, must confirm that they did not.
+    /// Whether every entry after `base` is intact, up to the end of the log. Frames that were lost
+    /// after the last intact entry could have held more entries. In that case the file `durable`,
+    /// which records the log's synced end, must confirm that they did not.
     fn has_all_entries_after(&self, base: Option<LogIdRecord>) -> bool {
         let (mut term, mut log_end) = base.map_or((0, 0), |id| (id.term, id.index + 1));
         for EntryRecord { id, .. } in self.entries.values() {
@@ -201,8 +210,9 @@ impl IntactFrames {
         let mut frames = Vec::new();
         frame::encode(&mut frames, &mut chain_state, Kind::Segment, 0, &header);
         for entry in self.entries.values() {
-            // Each frame records how much of the segment is synced. It is safe to claim all preceding bytes here, because the whole segment
-            // is synced before it gets its final name.
+            // Each frame records how much of the segment is synced. It is safe to claim all
+            // preceding bytes here, because the whole segment is synced before it gets its final
+            // name.
             let durable = u32::try_from(frames.len()).unwrap_or(u32::MAX);
             let body = archive::to_bytes(entry);
             frame::encode(&mut frames, &mut chain_state, Kind::Entry, durable, &body);

@@ -1,7 +1,8 @@
 //! Names and creates the log's segment files.
 //!
-//! A segment is filled with zeros and synced under a temporary name, and then renamed. Its blocks are therefore allocated before the first
-//! frame is written. Unless the file system is copy-on-write, later writes need no new space, and their syncs need no journal commit.
+//! A segment is filled with zeros and synced under a temporary name, and then renamed. Its blocks
+//! are therefore allocated before the first frame is written. Unless the file system is
+//! copy-on-write, later writes need no new space, and their syncs need no journal commit.
 
 use std::io;
 use std::path::Path;
@@ -31,7 +32,8 @@ pub(super) fn parse_sorted_numbers(names: &[String]) -> Vec<u64> {
     numbers
 }
 
-/// Durably creates a file of `size` zero bytes. The file appears under `name` only when it is complete.
+/// Durably creates a file of `size` zero bytes. The file appears under `name` only when it is
+/// complete.
 pub(super) fn create_zero_filled(
     fs: &dyn Fs,
     dir: &Path,
@@ -53,7 +55,8 @@ pub(super) fn create(
     remove_if_exists(fs, &unfinished)?;
     let file = fs.create(&unfinished)?;
     if let Err(error) = persist_zero_padded(&*file, size, frames) {
-        // Free the space in case the disk is full. If the removal fails too, the next startup removes the file.
+        // Free the space in case the disk is full. If the removal fails too, the next startup
+        // removes the file.
         let _ = fs.remove(&unfinished);
         return Err(error);
     }

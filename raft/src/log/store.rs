@@ -1,4 +1,5 @@
-//! Implements openraft's log storage. Reads are served from memory and from mapped segments, and writes go through the [`Writer`].
+//! Implements openraft's log storage. Reads are served from memory and from mapped segments, and
+//! writes go through the [`Writer`].
 
 use std::fmt::Debug;
 use std::io;
@@ -29,19 +30,21 @@ use crate::error::{Fatal, StartError};
 use crate::fs::{Fs, is_disk_full_error, list_or_empty};
 use crate::snapshot::DurableSnapshotStatus;
 
-/// How often the log retries the preallocation of a segment on a full disk. The interval is long because each attempt briefly uses up the
-/// disk's remaining space.
+/// How often the log retries the preallocation of a segment on a full disk. The interval is long
+/// because each attempt briefly uses up the disk's remaining space.
 const PREALLOCATION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// The maximum size of the entries in one call to a follower, in bytes. A single larger entry is still sent.
+/// The maximum size of the entries in one call to a follower, in bytes. A single larger entry is
+/// still sent.
 const REPLICATION_BATCH_SIZE_MAX: usize = 1 << 20;
-/// A new committed index is not written at once, so that it can share a sync with the log's next write. If no write comes within this
-/// time, the log writes the index by itself.
+/// A new committed index is not written at once, so that it can share a sync with the log's next
+/// write. If no write comes within this time, the log writes the index by itself.
 const COMMIT_INDEX_FLUSH_DELAY: Duration = Duration::from_millis(50);
 /// The capacity of the writer's job queue. openraft blocks while the queue is full.
 pub(super) const QUEUED_JOBS_MAX: usize = 256;
-/// The log enlarges its preallocated next segment to make room for a large entry. If that fails on a full disk, it waits this long before
-/// it tries again, because each attempt briefly uses up the disk's remaining space. Without the delay, the leader's immediate resends
-/// would cause one attempt after another.
+/// The log enlarges its preallocated next segment to make room for a large entry. If that fails on
+/// a full disk, it waits this long before it tries again, because each attempt briefly uses up the
+/// disk's remaining space. Without the delay, the leader's immediate resends would cause one
+/// attempt after another.
 const SEGMENT_ENLARGEMENT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A handle to the log. Clones refer to the same log.
@@ -50,15 +53,17 @@ pub(crate) struct LogStore {
     shared: Arc<Shared>,
     queue: mpsc::Sender<Job>,
     is_flush_due: Arc<AtomicBool>,
-    /// Reports how far the newest durable snapshot reaches. Log entries are purged only once such a snapshot includes them. If this
-    /// field is `None`, they are purged without waiting.
+    /// Reports how far the newest durable snapshot reaches. Log entries are purged only once such a
+    /// snapshot includes them. If this field is `None`, they are purged without waiting.
     coverage: Option<watch::Receiver<DurableSnapshotStatus>>,
-    /// A proposal holds this lock while it reserves space in the log, which keeps proposals in order.
+    /// A proposal holds this lock while it reserves space in the log, which keeps proposals in
+    /// order.
     reservation_lock: Arc<tokio::sync::Mutex<()>>,
-    /// Before an append of more than this many bytes, the log checks whether it must enlarge the preallocated next segment. The value is
-    /// three quarters of the configured segment size.
+    /// Before an append of more than this many bytes, the log checks whether it must enlarge the
+    /// preallocated next segment. The value is three quarters of the configured segment size.
     ordinary_size_max: usize,
-    /// If the last attempt to enlarge the preallocated next segment failed: the time of the failure and the requested size.
+    /// If the last attempt to enlarge the preallocated next segment failed: the time of the failure
+    /// and the requested size.
     failed_enlargement: Arc<tokio::sync::Mutex<Option<(Instant, usize)>>>,
 }
 
@@ -67,7 +72,8 @@ pub(super) struct Shared {
     pub(super) free_space: FreeSpace,
     pub(super) writes: WriteTimer,
     failure: watch::Sender<Option<Fatal>>,
-    /// The index of the first entry that this node has not synced yet. Change it only while holding the lock on `state`.
+    /// The index of the first entry that this node has not synced yet. Change it only while holding
+    /// the lock on `state`.
     durable_end: watch::Sender<u64>,
     /// Set at shutdown. A write on a full disk then fails instead of waiting.
     is_closing: AtomicBool,
@@ -79,7 +85,8 @@ pub(super) struct State {
     vote: Option<VoteRecord>,
     committed: Option<LogIdRecord>,
     is_committed_pending: bool,
-    /// Truncations that have been applied in memory, but are not on disk yet. They are written together with the next entry, vote or purge.
+    /// Truncations that have been applied in memory, but are not on disk yet. They are written
+    /// together with the next entry, vote or purge.
     truncations: Vec<Op>,
 }
 
@@ -98,14 +105,15 @@ impl State {
         };
     }
 
-    /// The last entry that is known to be committed. Purged entries count as committed, because installing a snapshot can purge the log
-    /// beyond `self.committed`.
+    /// The last entry that is known to be committed. Purged entries count as committed, because
+    /// installing a snapshot can purge the log beyond `self.committed`.
     fn last_committed(&self) -> Option<LogIdRecord> {
         let known = self.committed.into_iter().chain(self.entries.last_purged());
         known.max_by_key(|id| id.index)
     }
 
-    /// Returns the id of the last committed entry if that id has yet to be written to disk. The caller must then write the id.
+    /// Returns the id of the last committed entry if that id has yet to be written to disk. The
+    /// caller must then write the id.
     pub(super) fn take_unwritten_commit_id(&mut self) -> Option<LogIdRecord> {
         let is_pending = std::mem::take(&mut self.is_committed_pending);
         self.committed.filter(|_| is_pending)
@@ -128,7 +136,8 @@ impl Shared {
         }
     }
 
-    /// Advances `durable_end` past the entries `ids`, which have just been synced. Ignores entries that were truncated during the sync.
+    /// Advances `durable_end` past the entries `ids`, which have just been synced. Ignores entries
+    /// that were truncated during the sync.
     pub(super) fn advance_durable_end(&self, ids: &[LogIdRecord]) {
         self.with_state(|state| {
             if let Some(last) = ids
@@ -140,7 +149,8 @@ impl Shared {
         });
     }
 
-    /// Drops the entries from index `since` on, in memory only. Returns the operation that persists the truncation.
+    /// Drops the entries from index `since` on, in memory only. Returns the operation that persists
+    /// the truncation.
     fn truncate_in_memory(&self, state: &mut State, since: u64) -> Op {
         self.durable_end.send_modify(|end| *end = since.min(*end));
         state.entries.truncate(since);
@@ -158,9 +168,11 @@ impl Shared {
     ) -> Result<(), IndexGap> {
         self.with_state(|state| {
             match state.entries.presence_at(id.index) {
-                // Skip the entry. A snapshot already includes it, so it will never be read from the log.
+                // Skip the entry. A snapshot already includes it, so it will never be read from the
+                // log.
                 EntryPresence::Purged => return Ok(()),
-                // openraft normally truncates the log before it reuses an index. If it has not, truncate here.
+                // openraft normally truncates the log before it reuses an index. If it has not,
+                // truncate here.
                 EntryPresence::Held => ops.push(self.truncate_in_memory(state, id.index)),
                 EntryPresence::Free => {}
             }
@@ -182,7 +194,8 @@ impl Shared {
                     tracing::info!("the quorum log has space again");
                 }
             }
-            // A full disk is not fatal. The log refuses new commands, but the active segment still has room for what an election writes.
+            // A full disk is not fatal. The log refuses new commands, but the active segment still
+            // has room for what an election writes.
             Err(error) if is_disk_full_error(error) => {
                 if self
                     .free_space
@@ -198,7 +211,8 @@ impl Shared {
         }
     }
 
-    /// Records that a write failed on a full disk. Returns whether to retry the write, which is true unless the node is shutting down.
+    /// Records that a write failed on a full disk. Returns whether to retry the write, which is
+    /// true unless the node is shutting down.
     pub(super) fn on_write_blocked(&self) -> bool {
         if !self.free_space.set_write_blocked(true) {
             tracing::warn!(
@@ -240,7 +254,8 @@ impl LogStore {
         &self.shared.writes
     }
 
-    /// Opens the log in `dir` and starts its writer. This call reads the segments on the calling thread.
+    /// Opens the log in `dir` and starts its writer. This call reads the segments on the calling
+    /// thread.
     pub(crate) fn open(
         fs: &Arc<dyn Fs>,
         dir: PathBuf,
@@ -287,7 +302,8 @@ impl LogStore {
         })
     }
 
-    /// Whether the disk is known to be full: the next segment could not be preallocated, or a write is waiting for space.
+    /// Whether the disk is known to be full: the next segment could not be preallocated, or a write
+    /// is waiting for space.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.shared.free_space.is_disk_full()
     }
@@ -302,8 +318,8 @@ impl LogStore {
         self.shared.is_closing.store(true, Ordering::Relaxed);
     }
 
-    /// Ensures that the log has preallocated space for `size` bytes of entries, and waits for a preallocation if necessary. Returns `false`
-    /// if the disk lacks the space.
+    /// Ensures that the log has preallocated space for `size` bytes of entries, and waits for a
+    /// preallocation if necessary. Returns `false` if the disk lacks the space.
     ///
     /// After a fatal I/O error, the result may be `true`. The next write then reports the error.
     pub(crate) async fn ensure_preallocated_space(&self, size: usize) -> bool {
@@ -317,7 +333,8 @@ impl LogStore {
             let mut failure = self.watch_failure();
             tokio::select! {
                 () = free_space.wait_for_preallocation() => {}
-                // The log has failed. Return true, so that the caller's write reports the real error instead of a full disk.
+                // The log has failed. Return true, so that the caller's write reports the real
+                // error instead of a full disk.
                 _ = failure.wait_for(Option::is_some) => return true,
             }
         }
@@ -328,11 +345,12 @@ impl LogStore {
         has_room
     }
 
-    /// Enlarges the preallocated next segment if necessary, so that `size` bytes fit in addition to the pending proposals. Returns `false`
-    /// if the disk lacks the space.
+    /// Enlarges the preallocated next segment if necessary, so that `size` bytes fit in addition to
+    /// the pending proposals. Returns `false` if the disk lacks the space.
     ///
-    /// After a failure, an enlargement of the same or a greater size is not tried again until `SEGMENT_ENLARGEMENT_RETRY_DELAY` has passed.
-    /// Until then, such a call returns `false` at once.
+    /// After a failure, an enlargement of the same or a greater size is not tried again until
+    /// `SEGMENT_ENLARGEMENT_RETRY_DELAY` has passed. Until then, such a call returns `false` at
+    /// once.
     async fn enlarge_next_segment_if_needed(&self, size: usize) -> bool {
         if self.shared.free_space.fits_in_active_segment(size) {
             return true;
@@ -345,7 +363,8 @@ impl LogStore {
             return false;
         }
         let (reply, answer) = oneshot::channel();
-        // Ignore an error from `submit`. If the writer has stopped, the next write will report that.
+        // Ignore an error from `submit`. If the writer has stopped, the next write will report
+        // that.
         drop(
             self.submit(Vec::new(), CompletionNotifier::Enlarged(size, reply))
                 .await,
@@ -364,9 +383,11 @@ impl LogStore {
         is_made
     }
 
-    /// Reserves log space for a command of `size` bytes, until the returned guard is dropped. Returns `None` if the disk lacks the space.
+    /// Reserves log space for a command of `size` bytes, until the returned guard is dropped.
+    /// Returns `None` if the disk lacks the space.
     pub(crate) async fn reserve_space(&self, size: usize) -> Option<SpaceReservation> {
-        // Handle one proposal at a time, so that a small command cannot overtake a large command that is waiting for a preallocation.
+        // Handle one proposal at a time, so that a small command cannot overtake a large command
+        // that is waiting for a preallocation.
         let _turn = self.reservation_lock.lock().await;
         if self.is_disk_full() {
             self.wake_writer();
@@ -386,8 +407,9 @@ impl LogStore {
         wake_writer(&self.queue);
     }
 
-    /// While the disk is full, periodically tries again to preallocate the next segment. The node then notices freed space even if nothing
-    /// is being written. The future completes when the log is dropped.
+    /// While the disk is full, periodically tries again to preallocate the next segment. The node
+    /// then notices freed space even if nothing is being written. The future completes when the log
+    /// is dropped.
     pub(crate) fn retry_preallocation_periodically(&self) -> impl Future<Output = ()> + use<> {
         let mut next = self.shared.free_space.watch_preallocation_state();
         let queue = self.queue.downgrade();
@@ -404,7 +426,8 @@ impl LogStore {
         }
     }
 
-    /// Whether the log writer is stuck: a write is waiting for disk space, or a disk operation is taking too long.
+    /// Whether the log writer is stuck: a write is waiting for disk space, or a disk operation is
+    /// taking too long.
     pub(crate) fn is_stalled(&self) -> bool {
         *self.watch_write_blocked().borrow() || self.shared.writes.is_current_write_overdue()
     }
@@ -430,18 +453,19 @@ impl LogStore {
         self.shared.failure.subscribe()
     }
 
-    /// Waits until all queued writes and the committed index are durable. Truncations that so far exist only in memory are not flushed:
-    /// they are written with the next entry, vote or purge.
+    /// Waits until all queued writes and the committed index are durable. Truncations that so far
+    /// exist only in memory are not flushed: they are written with the next entry, vote or purge.
     pub(crate) async fn flush(&self) -> io::Result<()> {
         self.submit_and_wait(Vec::new()).await
     }
 
-    /// Rolls to a new segment if the active segment has entries. Returns the highest entry index in the sealed (no longer active) segments.
-    /// Purging up to that index deletes all of these segments.
+    /// Rolls to a new segment if the active segment has entries. Returns the highest entry index in
+    /// the sealed (no longer active) segments. Purging up to that index deletes all of these
+    /// segments.
     pub(crate) async fn seal_active_segment(&self) -> io::Result<Option<u64>> {
         let (reply, done) = oneshot::channel();
-        // Do not use `submit`, which would also write the pending truncations. The snapshot that replaces the truncated entries may not be
-        // durable yet (see `truncate_after`).
+        // Do not use `submit`, which would also write the pending truncations. The snapshot that
+        // replaces the truncated entries may not be durable yet (see `truncate_after`).
         let job = Job {
             ops: vec![Op::Seal],
             done: CompletionNotifier::Sealed(reply),
@@ -451,8 +475,8 @@ impl LogStore {
             .map_err(|_| io::Error::other("the thread that writes the quorum log has stopped"))?
     }
 
-    /// Waits until the next segment has been preallocated, and returns `true`. If the disk is full, wakes the writer so that it retries
-    /// the preallocation, and returns `false`.
+    /// Waits until the next segment has been preallocated, and returns `true`. If the disk is full,
+    /// wakes the writer so that it retries the preallocation, and returns `false`.
     ///
     /// This may also return `true` after a fatal I/O error. The next write then reports the error.
     pub(crate) async fn ensure_next_segment(&self) -> bool {
@@ -460,11 +484,13 @@ impl LogStore {
             .await
     }
 
-    /// Discards all entries if the log does not match the current snapshot. `snapshot` is the id of the snapshot's last entry, and the
-    /// log matches if it contains that entry or has already purged it.
+    /// Discards all entries if the log does not match the current snapshot. `snapshot` is the id of
+    /// the snapshot's last entry, and the log matches if it contains that entry or has already
+    /// purged it.
     ///
-    /// A mismatch arises if the power failed between saving a received snapshot and updating the log. openraft would discard the
-    /// stale entries too, but would first read the membership from them. That membership may be uncommitted and conflict with the snapshot.
+    /// A mismatch arises if the power failed between saving a received snapshot and updating the
+    /// log. openraft would discard the stale entries too, but would first read the membership from
+    /// them. That membership may be uncommitted and conflict with the snapshot.
     pub(crate) async fn align_with_snapshot(&self, snapshot: LogId) -> io::Result<()> {
         let truncated = self.shared.with_state(|state| {
             let last = state.entries.last_id().map(LogId::from);
@@ -483,7 +509,8 @@ impl LogStore {
             return Ok(());
         };
         tracing::info!(?last, %snapshot, "discarding the quorum log's entries, because a newer snapshot replaces them");
-        // A power failure during this write is harmless, because the next startup then discards the entries again.
+        // A power failure during this write is harmless, because the next startup then discards the
+        // entries again.
         let ops = vec![truncated, Op::Purge(snapshot.into())];
         self.submit_and_wait(ops).await
     }
@@ -616,9 +643,9 @@ impl LogStore {
 }
 
 impl RaftLogReader<Types> for LogStore {
-    /// Waits until this node has synced the entries, and then reads them. openraft calls this for the entries that it is about to apply.
-    /// The other voters can commit an entry before this node has synced it. Without the wait, the node could apply an entry that its own
-    /// disk lacks.
+    /// Waits until this node has synced the entries, and then reads them. openraft calls this for
+    /// the entries that it is about to apply. The other voters can commit an entry before this node
+    /// has synced it. Without the wait, the node could apply an entry that its own disk lacks.
     async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -641,7 +668,8 @@ impl RaftLogReader<Types> for LogStore {
         Ok(self.shared.with_state(|state| state.vote).map(Into::into))
     }
 
-    /// openraft calls this to read the entries to replicate. They need not be durable on this node yet.
+    /// openraft calls this to read the entries to replicate. They need not be durable on this node
+    /// yet.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.read_entries(start, end, REPLICATION_BATCH_SIZE_MAX)
     }
@@ -704,8 +732,9 @@ impl RaftLogStorage<Types> for LogStore {
         let op = self
             .shared
             .with_state(|state| self.shared.truncate_in_memory(state, since));
-        // Keep the truncation in memory until the next entry, vote or purge is written. The reason is that openraft truncates the log
-        // before it installs a snapshot. If the power fails between those two steps, the entries must still be on disk, because this node
+        // Keep the truncation in memory until the next entry, vote or purge is written. The reason
+        // is that openraft truncates the log before it installs a snapshot. If the power fails
+        // between those two steps, the entries must still be on disk, because this node
         // acknowledged them.
         self.shared.with_state(|state| state.truncations.push(op));
         self.shared.check_not_failed()

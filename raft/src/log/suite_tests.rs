@@ -1,4 +1,5 @@
-//! Runs openraft's storage test suite against the log and the state machine, on an in-memory file system.
+//! Runs openraft's storage test suite against the log and the state machine, on an in-memory file
+//! system.
 
 use std::error::Error;
 use std::path::PathBuf;

@@ -1,8 +1,10 @@
-//! The log's only writer. It combines the queued jobs into a *group*, which it persists with one write and one sync per segment.
+//! The log's only writer. It combines the queued jobs into a *group*, which it persists with one
+//! write and one sync per segment.
 //!
-//! The writer runs on its own thread, or on the async runtime in simulations. A failed write or sync is fatal, so all pending and later
-//! jobs fail and the node stops. The exception is a write that finds the disk full, which the writer retries. On a copy-on-write file
-//! system, even a write to preallocated bytes can run out of space.
+//! The writer runs on its own thread, or on the async runtime in simulations. A failed write or
+//! sync is fatal, so all pending and later jobs fail and the node stops. The exception is a write
+//! that finds the disk full, which the writer retries. On a copy-on-write file system, even a write
+//! to preallocated bytes can run out of space.
 
 use std::collections::VecDeque;
 use std::io;
@@ -55,8 +57,8 @@ pub(super) enum CompletionNotifier {
     Nobody,
     Append(FlushCallback),
     Reply(oneshot::Sender<io::Result<()>>),
-    /// Asks the writer to enlarge the next segment. The number is how many bytes the segment needs beyond the configured size.
-    /// The reply is `false` if the disk is full.
+    /// Asks the writer to enlarge the next segment. The number is how many bytes the segment needs
+    /// beyond the configured size. The reply is `false` if the disk is full.
     Enlarged(usize, oneshot::Sender<bool>),
     /// Replies with the highest entry index in the sealed segments.
     Sealed(oneshot::Sender<io::Result<Option<u64>>>),
@@ -98,7 +100,8 @@ impl WriteGroup {
     }
 }
 
-/// The segment that receives new frames. While no write is in progress, everything before `position` is durable.
+/// The segment that receives new frames. While no write is in progress, everything before
+/// `position` is durable.
 #[derive(Debug)]
 pub(super) struct ActiveSegment {
     pub(super) number: u64,
@@ -113,8 +116,8 @@ pub(super) struct ActiveSegment {
 /// The state of the preallocated next segment.
 enum PreallocatedSegment {
     Missing,
-    /// A separate thread is creating the segment and filling it with zeros. Doing that on the writer's thread would delay appends by
-    /// milliseconds.
+    /// A separate thread is creating the segment and filling it with zeros. Doing that on the
+    /// writer's thread would delay appends by milliseconds.
     Pending(JoinHandle<io::Result<()>>),
     Ready,
 }
@@ -130,13 +133,14 @@ pub(super) struct Writer {
     active: ActiveSegment,
     sealed: VecDeque<SealedSegment>,
     chain_state: FrameChainState,
-    /// The log's current state, to be written as the header of the next segment. The segment number (`state.number`) is filled in only
-    /// when the header is written.
+    /// The log's current state, to be written as the header of the next segment. The segment number
+    /// (`state.number`) is filled in only when the header is written.
     state: SegmentHeaderRecord,
     spare: PreallocatedSegment,
     durable: SyncedEndFile,
     mode: IoMode,
-    /// The frames that the current group of jobs has produced, and that are not written to the segment yet.
+    /// The frames that the current group of jobs has produced, and that are not written to the
+    /// segment yet.
     buffer: Vec<u8>,
 }
 
@@ -237,12 +241,14 @@ impl Writer {
         }
     }
 
-    /// Collects `first` and the queued jobs into a group that shares one sync, and starts the write timer. The group also writes the commit
-    /// index, if its current value is not written yet. That write is not urgent, because losing it only slows the next startup.
+    /// Collects `first` and the queued jobs into a group that shares one sync, and starts the write
+    /// timer. The group also writes the commit index, if its current value is not written yet. That
+    /// write is not urgent, because losing it only slows the next startup.
     ///
-    /// The commit index must not reach the disk before the entry that it points to. Otherwise, after a power failure, the node could apply
-    /// a stale entry at the same index (invariant Q1). That entry may still be in `queue`, because the other voters can commit it without
-    /// this node. So the commit index is read before the queue is drained, and is written last.
+    /// The commit index must not reach the disk before the entry that it points to. Otherwise,
+    /// after a power failure, the node could apply a stale entry at the same index (invariant Q1).
+    /// That entry may still be in `queue`, because the other voters can commit it without this
+    /// node. So the commit index is read before the queue is drained, and is written last.
     fn collect_write_group(&self, first: Job, queue: &mut mpsc::Receiver<Job>) -> WriteGroup {
         let committed = self.shared.with_state(State::take_unwritten_commit_id);
         let mut jobs = vec![first];
@@ -254,7 +260,8 @@ impl Writer {
         group
     }
 
-    /// Writes the group and notifies its waiters. Returns `false` if the disk is full and the group must be retried.
+    /// Writes the group and notifies its waiters. Returns `false` if the disk is full and the group
+    /// must be retried.
     fn persist_group(&mut self, group: &mut WriteGroup) -> bool {
         let result = self.persist_ops(&mut group.ops);
         self.shared.writes.end_write();
@@ -292,8 +299,8 @@ impl Writer {
         true
     }
 
-    /// Writes and syncs `ops`. An operation is removed from `ops` only after it has been added to `self.buffer`. So if the disk is full,
-    /// the caller can retry without losing an operation.
+    /// Writes and syncs `ops`. An operation is removed from `ops` only after it has been added to
+    /// `self.buffer`. So if the disk is full, the caller can retry without losing an operation.
     fn persist_ops(&mut self, ops: &mut VecDeque<Op>) -> io::Result<()> {
         self.shared.check_not_failed()?;
         while let Some(op) = ops.front() {
@@ -302,7 +309,8 @@ impl Writer {
         }
         self.persist_buffer()?;
         self.check_log_not_deleted()?;
-        // During a shutdown, finish all file operations before this write is acknowledged. The log may be reopened right afterwards.
+        // During a shutdown, finish all file operations before this write is acknowledged. The log
+        // may be reopened right afterwards.
         if self.shared.is_closing() {
             self.durable.sync();
             self.maintain_segments();
@@ -311,8 +319,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Fails if the log's directory no longer contains any segment. Writes to a deleted file succeed, but would be lost at the next startup
-    /// (invariant Q4).
+    /// Fails if the log's directory no longer contains any segment. Writes to a deleted file
+    /// succeed, but would be lost at the next startup (invariant Q4).
     fn check_log_not_deleted(&self) -> io::Result<()> {
         if matches!(super::LogStore::exists_in(&*self.fs, &self.dir), Ok(false)) {
             return Err(io::Error::other(format!(
@@ -449,7 +457,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Whether the next segment is preallocated and has at least `size` bytes. Waits for a preallocation that is in progress.
+    /// Whether the next segment is preallocated and has at least `size` bytes. Waits for a
+    /// preallocation that is in progress.
     fn await_next_segment_of_size(&mut self, size: u32) -> io::Result<bool> {
         self.wait_for_preallocation()?;
         let path = self.dir.join(segment::SPARE_FILE_NAME);
@@ -457,8 +466,8 @@ impl Writer {
             && (size <= self.segment_size || u64::from(size) <= self.fs.open(&path)?.size()?))
     }
 
-    /// Ensures that the preallocated next segment has at least `segment_size + extra` bytes. If the disk has no space for a larger file,
-    /// the call fails and the smaller file remains.
+    /// Ensures that the preallocated next segment has at least `segment_size + extra` bytes. If the
+    /// disk has no space for a larger file, the call fails and the smaller file remains.
     fn enlarge_next_segment(&mut self, extra: usize) -> io::Result<()> {
         let size = extra.saturating_add(to_usize(self.segment_size));
         let size = u32::try_from(size).map_err(|_| file_too_large_error())?;
@@ -469,7 +478,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Seals the active segment: maps the file into memory, and replaces the heap copies of its entries with slices of the mapping.
+    /// Seals the active segment: maps the file into memory, and replaces the heap copies of its
+    /// entries with slices of the mapping.
     fn seal_active_segment(&mut self) -> io::Result<()> {
         let content = Bytes::from_owner(self.active.file.map()?);
         let held = std::mem::take(&mut self.active.held);
@@ -484,8 +494,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Deletes fully purged segments and preallocates the next segment. To keep latency low, this normally runs after a write is
-    /// acknowledged.
+    /// Deletes fully purged segments and preallocates the next segment. To keep latency low, this
+    /// normally runs after a write is acknowledged.
     fn maintain_segments(&mut self) {
         if self.shared.check_not_failed().is_err() {
             return;
@@ -493,7 +503,8 @@ impl Writer {
         let result = self
             .remove_purged_segments()
             .and_then(|()| self.preallocate_next_segment());
-        // Tolerate a full disk: on a copy-on-write file system, even deleting a file needs space. The next call retries the deletion.
+        // Tolerate a full disk: on a copy-on-write file system, even deleting a file needs space.
+        // The next call retries the deletion.
         if let Err(error) = result
             && !is_disk_full_error(&error)
         {
@@ -505,8 +516,8 @@ impl Writer {
         let Some(purged) = self.state.purged else {
             return Ok(());
         };
-        // The old segments may hold the only copy of the latest vote. Remove them only once the active segment's header, which repeats the
-        // vote, is durable (`position > 0`).
+        // The old segments may hold the only copy of the latest vote. Remove them only once the
+        // active segment's header, which repeats the vote, is durable (`position > 0`).
         while self.active.position > 0
             && let Some(front) = self.sealed.front()
             && front.last_index <= Some(purged.index)
@@ -514,8 +525,8 @@ impl Writer {
             let path = self.dir.join(segment::file_name(front.number));
             self.shared.writes.run_with_stall_detection(0, || {
                 segment::remove_if_exists(&*self.fs, &path)?;
-                // Sync after each deletion, so that a crash leaves no gap in the segment numbers. Recovery discards all segments before a
-                // gap.
+                // Sync after each deletion, so that a crash leaves no gap in the segment numbers.
+                // Recovery discards all segments before a gap.
                 self.fs.sync_dir(&self.dir).map_err(into_fatal_sync_error)
             })?;
             self.sealed.pop_front();
@@ -539,8 +550,9 @@ impl Writer {
         let create = move || {
             let made = segment::create_zero_filled(&*fs, &dir, segment::SPARE_FILE_NAME, size)
                 .map(|_file| ());
-            // Proposals may be waiting for the spare segment, so publish the result at once. If this were left to the writer, they could
-            // wait forever: the writer looks at the result only when it gets another job, and a waiting proposal submits none.
+            // Proposals may be waiting for the spare segment, so publish the result at once. If
+            // this were left to the writer, they could wait forever: the writer looks at the result
+            // only when it gets another job, and a waiting proposal submits none.
             shared.record_preallocation_result(&made);
             made
         };
@@ -571,7 +583,8 @@ impl Writer {
     fn handle_preallocation_result(&mut self, created: io::Result<()>) -> io::Result<()> {
         match created {
             Ok(()) => self.spare = PreallocatedSegment::Ready,
-            // A full disk is not fatal here. The writer retries the preallocation after its next job.
+            // A full disk is not fatal here. The writer retries the preallocation after its next
+            // job.
             Err(error) if is_disk_full_error(&error) => {}
             Err(error) => return Err(error),
         }
@@ -579,8 +592,8 @@ impl Writer {
     }
 }
 
-/// Hides the "disk full" kind of a sync error, so that the writer does not retry the sync. The kernel may have dropped the data, and a
-/// second sync would not report that.
+/// Hides the "disk full" kind of a sync error, so that the writer does not retry the sync. The
+/// kernel may have dropped the data, and a second sync would not report that.
 fn into_fatal_sync_error(error: io::Error) -> io::Error {
     if is_disk_full_error(&error) {
         io::Error::other(error)

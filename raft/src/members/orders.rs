@@ -1,5 +1,5 @@
-//! Validates *orders*, which are an operator's requests to add a voter, remove a voter or transfer the leadership. Pure: it uses no I/O and
-//! no clock.
+//! Validates *orders*, which are an operator's requests to add a voter, remove a voter or transfer
+//! the leadership. Pure: it uses no I/O and no clock.
 
 use super::seats::voter_ids;
 use super::{Seating, has_joint_majority, is_caught_up, is_healthy};
@@ -30,7 +30,8 @@ pub enum Order {
     },
 }
 
-/// Why an operator's request to change the voters or the leader failed. Except with [`OrderError::OutcomeUnknown`], nothing has changed.
+/// Why an operator's request to change the voters or the leader failed. Except with
+/// [`OrderError::OutcomeUnknown`], nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OrderError {
     /// This node is not the leader, or could not confirm its leadership with a majority.
@@ -38,7 +39,8 @@ pub enum OrderError {
         "the quorum's leader has changed or has no majority: check `ottla quorum status` and try again"
     )]
     NotLeader,
-    /// The cluster's feature level is too low for the requested change, or the controller refused to store the request.
+    /// The cluster's feature level is too low for the requested change, or the controller refused
+    /// to store the request.
     #[error("the cluster's feature level is too low for this order")]
     Unsupported,
     /// Another change of the voters is in progress.
@@ -73,7 +75,8 @@ pub enum OrderError {
         "node {0} does not answer or has not caught up: start it, and try again when `ottla quorum status` shows no lag"
     )]
     Behind(NodeId),
-    /// Too few voters answer. A change needs a healthy majority of both the current and the resulting voters.
+    /// Too few voters answer. A change needs a healthy majority of both the current and the
+    /// resulting voters.
     #[error(
         "the voters that answer would not be a majority after this change: start or remove the \
          voters that are down, or add another voter first"
@@ -85,7 +88,8 @@ pub enum OrderError {
 }
 
 impl Order {
-    /// Checks the operator's request against the leader's `metrics`. Returns the node to promote, to demote or to make the leader.
+    /// Checks the operator's request against the leader's `metrics`. Returns the node to promote,
+    /// to demote or to make the leader.
     ///
     /// # Errors
     /// The reason why the request is refused.
@@ -112,7 +116,8 @@ impl Order {
         let mut after = voter_ids(metrics);
         match self {
             Self::Add { .. } => {
-                // A request to add a current voter is valid if the voter's removal is pending. The request then cancels the removal.
+                // A request to add a current voter is valid if the voter's removal is pending. The
+                // request then cancels the removal.
                 let is_change = after.insert(node) || seating.withdrawn.contains(&node);
                 refuse_if(!is_change, OrderError::AlreadyVoter(node))?;
                 refuse_if(
@@ -124,7 +129,8 @@ impl Order {
             Self::Remove { .. } => {
                 let is_change = after.remove(&node) || seating.promised.contains(&node);
                 refuse_if(!is_change, OrderError::NotAVoter(node))?;
-                // For the majority check below, also exclude the voters whose removal was requested earlier and is still pending.
+                // For the majority check below, also exclude the voters whose removal was requested
+                // earlier and is still pending.
                 after.retain(|voter| !seating.withdrawn.contains(voter));
             }
             Self::Transfer { .. } => {

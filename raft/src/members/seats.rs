@@ -1,12 +1,14 @@
-//! Decides which members are voters, given the members' roles and racks and the operator's requests (*orders*). Pure: it uses no I/O and no
-//! clock.
+//! Decides which members are voters, given the members' roles and racks and the operator's requests
+//! (*orders*). Pure: it uses no I/O and no clock.
 //!
-//! Before the leader makes a node a voter, it can store a *promise* in the metadata. The promise reserves a place among the voters for
-//! that node while the node catches up.
+//! Before the leader makes a node a voter, it can store a *promise* in the metadata. The promise
+//! reserves a place among the voters for that node while the node catches up.
 //!
-//! - A voter that is dead or lacks the `controller` role stays a voter until another node can replace it in the same change.
-//! - A *joined* node is one that is not listed in its own `--peers`. It becomes a voter if an operator orders that, if it replaces another
-//!   voter, or if there are fewer than three voters. After a disk replacement, it regains its vote through a promise.
+//! - A voter that is dead or lacks the `controller` role stays a voter until another node can
+//!   replace it in the same change.
+//! - A *joined* node is one that is not listed in its own `--peers`. It becomes a voter if an
+//!   operator orders that, if it replaces another voter, or if there are fewer than three voters.
+//!   After a disk replacement, it regains its vote through a promise.
 //! - An order is stored before it is carried out, so the next leader can finish it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,25 +17,31 @@ use super::{Change, Leaving, Seen, has_joint_majority, is_caught_up, is_healthy,
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
-/// While the quorum has fewer voters than this, the leader automatically promotes observers that were added with `--join` to voters.
+/// While the quorum has fewer voters than this, the leader automatically promotes observers that
+/// were added with `--join` to voters.
 const AUTO_PROMOTION_TARGET_VOTERS: usize = 3;
 
-/// What the leader needs to know about the nodes in order to choose the voters, in addition to the Raft membership.
+/// What the leader needs to know about the nodes in order to choose the voters, in addition to the
+/// Raft membership.
 #[derive(Clone, Debug, Default)]
 pub struct Seating {
-    /// The nodes that must give up their vote or their membership, for example because they are being decommissioned.
+    /// The nodes that must give up their vote or their membership, for example because they are
+    /// being decommissioned.
     pub leaving: Leaving,
     /// The nodes that lack the `controller` role, and so are not eligible as voters.
     pub brokers_only: BTreeSet<NodeId>,
     /// The nodes that were added with `--join`. Such a node is not listed in its own `--peers`.
     pub joined: BTreeSet<NodeId>,
-    /// The nodes for which a place among the voters is reserved. The leader promotes such a node as soon as it has caught up.
+    /// The nodes for which a place among the voters is reserved. The leader promotes such a node as
+    /// soon as it has caught up.
     pub promised: BTreeSet<NodeId>,
     /// Whether the cluster's feature level allows storing `promised` in the metadata.
     pub can_promise: bool,
-    /// The nodes whose removal from the voters an operator has requested. The removal may still be pending.
+    /// The nodes whose removal from the voters an operator has requested. The removal may still be
+    /// pending.
     pub withdrawn: BTreeSet<NodeId>,
-    /// The nodes that have been silent long enough to be replaced. This excludes a node that has come back with a new disk.
+    /// The nodes that have been silent long enough to be replaced. This excludes a node that has
+    /// come back with a new disk.
     pub dead: BTreeSet<NodeId>,
     /// The rack of each node that has one.
     pub racks: BTreeMap<NodeId, String>,
@@ -44,20 +52,22 @@ pub struct Seating {
 pub enum Step {
     /// Change the membership.
     Change(Change),
-    /// Reserve a place among the voters for a node, cancel such a reservation, or do both in one log entry. See [`Seating::promised`].
+    /// Reserve a place among the voters for a node, cancel such a reservation, or do both in one
+    /// log entry. See [`Seating::promised`].
     Promise {
         /// The node whose pending promotion to voter is cancelled.
         from: Option<NodeId>,
         /// The node that is to become a voter once it has caught up.
         to: Option<NodeId>,
     },
-    /// Transfer the leadership to this voter, because the current leader is about to be removed from the voters.
+    /// Transfer the leadership to this voter, because the current leader is about to be removed
+    /// from the voters.
     Transfer(NodeId),
 }
 
 impl Seating {
-    /// Returns the leader's next action, or `None` if there is nothing to do now. `metrics` must come from the leader. `seen` lists the
-    /// nodes that the leader can reach.
+    /// Returns the leader's next action, or `None` if there is nothing to do now. `metrics` must
+    /// come from the leader. `seen` lists the nodes that the leader can reach.
     pub fn next_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let own = || {
             self.plan_voter_reservation_update(metrics, seen)
@@ -82,8 +92,9 @@ impl Seating {
         })
     }
 
-    /// Chooses the next leader: the other voter with the longest log, among the voters that are healthy, caught up and allowed to remain
-    /// voters. `metrics` must come from the current leader.
+    /// Chooses the next leader: the other voter with the longest log, among the voters that are
+    /// healthy, caught up and allowed to remain voters. `metrics` must come from the current
+    /// leader.
     pub fn successor(&self, metrics: &Metrics) -> Option<NodeId> {
         let others = metrics.voters.keys().copied();
         let fit =
@@ -121,11 +132,13 @@ impl Seating {
 
     /// Returns the next update of `promised`, the nodes with a reserved place among the voters:
     ///
-    /// - A reservation ends once its node is a healthy voter, and the membership lists the node's current disk.
-    /// - If a non-voter with a reservation is dead or may not vote, the reservation passes to a suitable observer, or ends if there is
-    ///   none.
-    /// - A voter whose disk was replaced must be removed and added again. It gets a reservation if it might otherwise not regain its vote.
-    ///   It gets none if the feature level is too low (`can_promise`), or if an operator has requested its removal (`withdrawn`).
+    /// - A reservation ends once its node is a healthy voter, and the membership lists the node's
+    ///   current disk.
+    /// - If a non-voter with a reservation is dead or may not vote, the reservation passes to a
+    ///   suitable observer, or ends if there is none.
+    /// - A voter whose disk was replaced must be removed and added again. It gets a reservation if
+    ///   it might otherwise not regain its vote. It gets none if the feature level is too low
+    ///   (`can_promise`), or if an operator has requested its removal (`withdrawn`).
     fn plan_voter_reservation_update(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
         let has_new_disk = |node: NodeId| {
             let voter = metrics.voters.get(&node);
@@ -143,8 +156,9 @@ impl Seating {
                 return Some(Step::Promise { from, to });
             }
         }
-        // A voter whose disk was replaced is removed, and normally needs a reservation to become a voter again. It needs none if the
-        // number of voters is odd and all nodes are listed in `--peers`, because `next_change` then restores the odd number by itself.
+        // A voter whose disk was replaced is removed, and normally needs a reservation to become a
+        // voter again. It needs none if the number of voters is odd and all nodes are listed in
+        // `--peers`, because `next_change` then restores the odd number by itself.
         if !self.can_promise || (self.joined.is_empty() && metrics.voters.len() % 2 == 1) {
             return None;
         }
@@ -182,8 +196,8 @@ impl Seating {
     }
 
     fn plan_voter_replacement(&self, metrics: &Metrics) -> Option<Step> {
-        // Replace a decommissioned voter only if the number of voters is odd. If it is even, removing that voter leaves the odd number
-        // that the quorum should have.
+        // Replace a decommissioned voter only if the number of voters is odd. If it is even,
+        // removing that voter leaves the odd number that the quorum should have.
         let is_odd = metrics.voters.len() % 2 == 1;
         let is_unfit = |node: &&NodeId| {
             self.dead.contains(node)
@@ -191,9 +205,10 @@ impl Seating {
                 || (is_odd && !self.leaving.may_vote(**node))
         };
         metrics.voters.keys().filter(is_unfit).find_map(|node| {
-            // Do not replace a voter that is still in `promised`, the nodes with a reserved place among the voters. Once it is no longer
-            // a voter, its reservation would pass to an observer, and the quorum would gain two voters for one. If the voter is dead,
-            // cancel its reservation now, so that a later step can replace it.
+            // Do not replace a voter that is still in `promised`, the nodes with a reserved place
+            // among the voters. Once it is no longer a voter, its reservation would pass to an
+            // observer, and the quorum would gain two voters for one. If the voter is dead, cancel
+            // its reservation now, so that a later step can replace it.
             if self.promised.contains(node) {
                 let from = Some(*node);
                 return self
@@ -208,7 +223,8 @@ impl Seating {
         })
     }
 
-    /// Plans the change to the voters `after`, or first a transfer of the leadership if the leader is not one of them.
+    /// Plans the change to the voters `after`, or first a transfer of the leadership if the leader
+    /// is not one of them.
     fn plan_step_towards_voters(&self, metrics: &Metrics, after: BTreeSet<NodeId>) -> Option<Step> {
         if !has_joint_majority(metrics, &after) {
             None
@@ -220,10 +236,12 @@ impl Seating {
     }
 }
 
-/// Whether an operator is assumed to choose the voters by hand: there are at least three, and at least one was added with `--join`.
+/// Whether an operator is assumed to choose the voters by hand: there are at least three, and at
+/// least one was added with `--join`.
 ///
-/// Normally the leader promotes nodes from `--peers` to make the number of voters odd. If this returns true it does not, because it would
-/// interfere with an operator who adds one voter and then removes another.
+/// Normally the leader promotes nodes from `--peers` to make the number of voters odd. If this
+/// returns true it does not, because it would interfere with an operator who adds one voter and
+/// then removes another.
 pub fn are_voters_chosen(metrics: &Metrics, has_joined: impl Fn(NodeId) -> bool) -> bool {
     metrics.voters.len() >= AUTO_PROMOTION_TARGET_VOTERS
         && metrics.voters.keys().copied().any(has_joined)
@@ -242,8 +260,8 @@ pub(super) mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    /// Builds a cluster of `count` healthy nodes, led by node 1. The first `voter_count` nodes are voters. The other nodes are observers
-    /// that were added with `--join`.
+    /// Builds a cluster of `count` healthy nodes, led by node 1. The first `voter_count` nodes are
+    /// voters. The other nodes are observers that were added with `--join`.
     pub(crate) fn healthy_cluster(voter_count: u64, count: u8) -> (Metrics, Seating) {
         let mut metrics = leader_metrics(count);
         metrics.observers = metrics.voters.split_off(&NodeId(voter_count + 1));

@@ -1,4 +1,5 @@
-//! Calls one peer over the `Transport` that was passed to `Raft::start`, and validates the peer's responses.
+//! Calls one peer over the `Transport` that was passed to `Raft::start`, and validates the peer's
+//! responses.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -16,17 +17,20 @@ use crate::ports::{CallClass, TransportError};
 use crate::rpc::{self, Answer, AppendAnswer, Call, Envelope, MemberIdentity, Refusal, Request};
 use crate::types::Peer;
 
-/// The timeout for a vote or pre-vote. It is long, because the voter may have a slow disk, and the request is not retried.
+/// The timeout for a vote or pre-vote. It is long, because the voter may have a slow disk, and the
+/// request is not retried.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout for an append, or for a request to start an election, before `EXTRA_TIMEOUT_PER_KIB` is added. A generous value does no
-/// harm, because the transport itself detects a lost connection.
+/// The timeout for an append, or for a request to start an election, before `EXTRA_TIMEOUT_PER_KIB`
+/// is added. A generous value does no harm, because the transport itself detects a lost connection.
 const DEFAULT_CALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout for a piece of a snapshot. It is long, because the peer installs the whole snapshot before it answers the last piece.
+/// The timeout for a piece of a snapshot. It is long, because the peer installs the whole snapshot
+/// before it answers the last piece.
 const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
-/// The additional timeout for each KiB of a request. It tolerates a network as slow as 1 MiB per second.
+/// The additional timeout for each KiB of a request. It tolerates a network as slow as 1 MiB per
+/// second.
 const EXTRA_TIMEOUT_PER_KIB: Duration = Duration::from_millis(1);
-/// The maximum number of unanswered heartbeats that `repeat_heartbeats` may have in flight to one peer. The value must stay below the
-/// transport's limit on concurrent calls per connection.
+/// The maximum number of unanswered heartbeats that `repeat_heartbeats` may have in flight to one
+/// peer. The value must stay below the transport's limit on concurrent calls per connection.
 const HEARTBEATS_IN_FLIGHT_MAX: usize = 12;
 
 /// The reason why a call returned no valid response.
@@ -48,7 +52,8 @@ pub(super) enum CallError {
     ImpossibleVote,
 }
 
-/// Makes openraft retry at once after a broken connection, and back off after other errors, which are likely to persist.
+/// Makes openraft retry at once after a broken connection, and back off after other errors, which
+/// are likely to persist.
 impl From<CallError> for RPCError<Types> {
     fn from(error: CallError) -> Self {
         match error {
@@ -66,8 +71,9 @@ pub(super) struct PeerClient {
 impl PeerClient {
     pub(super) async fn call(&self, class: CallClass, call: Call) -> Result<Answer, CallError> {
         let sent = call.sender_vote();
-        // A leader that cannot write its own log stops sending requests, so that the other voters elect a new leader. openraft would not
-        // step down by itself. In openraft, a node's vote for itself is "committed" once the node has won the election.
+        // A leader that cannot write its own log stops sending requests, so that the other voters
+        // elect a new leader. openraft would not step down by itself. In openraft, a node's vote
+        // for itself is "committed" once the node has won the election.
         if sent.is_committed && self.network.log.is_stalled() {
             return Err(CallError::Stalled);
         }
@@ -93,7 +99,8 @@ impl PeerClient {
         answer
     }
 
-    /// Sends periodic heartbeats until the future is dropped, with up to `HEARTBEATS_IN_FLIGHT_MAX` of them unanswered.
+    /// Sends periodic heartbeats until the future is dropped, with up to `HEARTBEATS_IN_FLIGHT_MAX`
+    /// of them unanswered.
     pub(super) async fn repeat_heartbeats(
         self: &Arc<Self>,
         vote: &Vote,
@@ -103,7 +110,8 @@ impl PeerClient {
         loop {
             sleep(network.heartbeat).await;
             while heartbeats.try_join_next().is_some() {}
-            // Send nothing if this node has paused its heartbeats or has seen a later term. Heartbeats would delay the next election.
+            // Send nothing if this node has paused its heartbeats or has seen a later term.
+            // Heartbeats would delay the next election.
             let is_over = network.are_heartbeats_paused.load(Ordering::Relaxed)
                 || network.log.has_higher_term_than(vote);
             if heartbeats.len() < HEARTBEATS_IN_FLIGHT_MAX && !is_over {
@@ -115,7 +123,8 @@ impl PeerClient {
                 };
                 let peer_client = Arc::clone(self);
                 heartbeats.spawn(async move {
-                    // Ignore the response. If the peer has a higher vote, openraft learns that from the response to its own next call.
+                    // Ignore the response. If the peer has a higher vote, openraft learns that from
+                    // the response to its own next call.
                     drop(peer_client.call(CallClass::Consensus, heartbeat).await);
                 });
             }
@@ -133,7 +142,8 @@ impl PeerClient {
         }
     }
 
-    /// Decodes a response, and checks that the called peer sent it and that any vote in it is possible.
+    /// Decodes a response, and checks that the called peer sent it and that any vote in it is
+    /// possible.
     fn read_answer(&self, bytes: &[u8], sent: VoteRecord) -> Result<Answer, CallError> {
         let response = rpc::decode_response(bytes).map_err(|_| CallError::Unreadable)?;
         if let Answer::Refused(refusal) = response.answer {

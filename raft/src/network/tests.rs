@@ -1,4 +1,5 @@
-//! Tests how long a leader keeps sending heartbeats while a write to its own disk is slow, and which responses from peers it rejects.
+//! Tests how long a leader keeps sending heartbeats while a write to its own disk is slow, and
+//! which responses from peers it rejects.
 
 use std::path::PathBuf;
 
@@ -13,7 +14,8 @@ use crate::fs::memory::MemoryFs;
 use crate::ports::CallFuture;
 use crate::types::DirectoryId;
 
-/// Connects node 1 to node 2, which `transport` simulates. A write to the log of node 1 takes up to a day.
+/// Connects node 1 to node 2, which `transport` simulates. A write to the log of node 1 takes up to
+/// a day.
 async fn connect_with_slow_disk(transport: Arc<dyn Transport>) -> (Connection, LogStore) {
     let mut config = RaftConfig::new(ClusterId::default(), NodeId(1), DirectoryId::default());
     config.io = IoMode::Task {
@@ -90,7 +92,8 @@ impl Transport for FixedAnswerPeer {
     }
 }
 
-/// Invariant W1: responses that no correct peer can send must be rejected before they reach openraft, which would panic on them.
+/// Invariant W1: responses that no correct peer can send must be rejected before they reach
+/// openraft, which would panic on them.
 #[tokio::test(start_paused = true)]
 async fn an_impossible_response_is_rejected_before_it_reaches_openraft() {
     let leader = |term, voted_for| {
@@ -119,8 +122,9 @@ async fn an_impossible_response_is_rejected_before_it_reaches_openraft() {
     }
 }
 
-/// Regression: a voter that could not write to its log was considered healthy, because it still answered heartbeats. The quorum therefore
-/// reported a healthy majority although it could commit nothing.
+/// Regression: a voter that could not write to its log was considered healthy, because it still
+/// answered heartbeats. The quorum therefore reported a healthy majority although it could commit
+/// nothing.
 #[tokio::test(start_paused = true)]
 async fn answers_to_heartbeats_are_ignored_shortly_after_a_failed_append() {
     let peer_answers = PeerAnswerTracker::default();

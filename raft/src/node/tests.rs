@@ -1,4 +1,5 @@
-//! Tests how a node handles a snapshot installation that a power failure interrupted, and a failure of its state machine.
+//! Tests how a node handles a snapshot installation that a power failure interrupted, and a failure
+//! of its state machine.
 
 use std::error::Error;
 
@@ -61,22 +62,23 @@ fn open_log(fs: &Arc<dyn Fs>) -> LogStore {
     LogStore::open(fs, PathBuf::from("/q/log"), &config(), None).unwrap()
 }
 
-/// Regression: the power failed after a received snapshot was saved, but before the stale log was discarded. The restarted node then took
-/// its voters from a stale membership entry beyond the snapshot's index.
+/// Regression: the power failed after a received snapshot was saved, but before the stale log was
+/// discarded. The restarted node then took its voters from a stale membership entry beyond the
+/// snapshot's index.
 #[tokio::test]
 async fn a_log_older_than_the_snapshot_is_dropped_before_its_membership_is_read() {
     assert_startup_discards_stale_log(1).await;
 }
 
-/// The stale log has term 4, and the snapshot has term 3. This can happen when a new leader commits entries of an old term, and thereby
-/// replaces uncommitted entries of a higher term.
+/// The stale log has term 4, and the snapshot has term 3. This can happen when a new leader commits
+/// entries of an old term, and thereby replaces uncommitted entries of a higher term.
 #[tokio::test]
 async fn a_log_that_conflicts_with_the_snapshot_is_dropped_even_if_its_term_is_later() {
     assert_startup_discards_stale_log(4).await;
 }
 
-/// Starts a node whose log has entries of `term` and whose snapshot ends with a conflicting entry of term 3. Checks that the node discards
-/// the log and takes its voters from the snapshot.
+/// Starts a node whose log has entries of `term` and whose snapshot ends with a conflicting entry
+/// of term 3. Checks that the node discards the log and takes its voters from the snapshot.
 async fn assert_startup_discards_stale_log(term: u64) {
     let fs: Arc<dyn Fs> = Arc::new(MemoryFs::default());
     let mut log = open_log(&fs);
@@ -135,7 +137,8 @@ impl StateMachine for PanickingMachine {
     }
 }
 
-/// Regression: openraft reported a panic of the state machine as a normal stop, so the node stopped working but its process did not exit.
+/// Regression: openraft reported a panic of the state machine as a normal stop, so the node stopped
+/// working but its process did not exit.
 #[tokio::test]
 async fn a_panic_of_the_state_machine_is_fatal() {
     let fs = Arc::new(MemoryFs::default());

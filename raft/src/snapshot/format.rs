@@ -5,7 +5,8 @@ use crate::cursor::Cursor;
 
 const MAGIC: u32 = u32::from_le_bytes(*b"OTRS");
 pub(super) const VERSION: u8 = 1;
-/// The header holds the magic number, the version, three zero bytes, the sizes of the metadata and of the state, and the checksum.
+/// The header holds the magic number, the version, three zero bytes, the sizes of the metadata and
+/// of the state, and the checksum.
 const HEADER_SIZE: usize = 24;
 
 /// A decoded snapshot that borrows its state from the file's bytes.

@@ -14,8 +14,8 @@ fn meta_at_index(index: u64) -> SnapshotMeta {
     }
 }
 
-/// Regression: reading the current snapshot blocked the quorum's async runtime until the next snapshot was synced. A sync can take seconds,
-/// during which the leader sent no heartbeats.
+/// Regression: reading the current snapshot blocked the quorum's async runtime until the next
+/// snapshot was synced. A sync can take seconds, during which the leader sent no heartbeats.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn reading_the_current_snapshot_does_not_wait_for_the_next_snapshots_sync() {
     let memory = MemoryFs::default();

@@ -1,4 +1,5 @@
-//! The simulated users of the quorum: clients that propose and read, and the task with which the leader maintains the membership.
+//! The simulated users of the quorum: clients that propose and read, and the task with which the
+//! leader maintains the membership.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use tokio::time::sleep;
 use crate::world::{NODE_IDS, SimulatedCluster};
 
 impl SimulatedCluster {
-    /// Proposes commands until the run ends, usually to the presumed leader and sometimes to another node.
+    /// Proposes commands until the run ends, usually to the presumed leader and sometimes to
+    /// another node.
     pub(crate) async fn propose_commands_until_test_ends(self: Rc<Self>, client: usize) {
         let mut count = 0_u64;
         let mut target = NODE_IDS[client % NODE_IDS.len()];
@@ -49,8 +51,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Checks invariant Q3 until the run ends: when `Raft::barrier` succeeds, the node has applied every command acknowledged before the
-    /// call.
+    /// Checks invariant Q3 until the run ends: when `Raft::barrier` succeeds, the node has applied
+    /// every command acknowledged before the call.
     pub(crate) async fn check_reads_until_test_ends(self: Rc<Self>) {
         while !self.is_over.get() {
             sleep(Duration::from_micros(
@@ -77,7 +79,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// While this process is the leader, updates the membership to match the reachable nodes and their current disks.
+    /// While this process is the leader, updates the membership to match the reachable nodes and
+    /// their current disks.
     pub(crate) async fn maintain_membership(self: Rc<Self>, node: NodeId, own: Member, raft: Raft) {
         loop {
             sleep(Duration::from_millis(500)).await;

@@ -1,4 +1,5 @@
-//! Simulations of partial faults, such as a one-way network failure or a slow disk. The quorum must continue to commit during the fault.
+//! Simulations of partial faults, such as a one-way network failure or a slow disk. The quorum must
+//! continue to commit during the fault.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -91,8 +92,9 @@ pub(crate) async fn assert_quorum_commits_despite_fault(world: Rc<SimulatedClust
     world.assert_nodes_agree_and_lost_no_command().await;
 }
 
-/// Proposes a command to one running node after another until a proposal succeeds, and returns the leader's id and term.
-/// The commands start with `name`. Panics if the timeout `within` expires first.
+/// Proposes a command to one running node after another until a proposal succeeds, and returns the
+/// leader's id and term. The commands start with `name`. Panics if the timeout `within` expires
+/// first.
 pub(crate) async fn propose_until_committed(
     world: &SimulatedCluster,
     name: &str,

@@ -1,7 +1,8 @@
 //! Records the events of a simulation and checks the invariants.
 //!
-//! A [`History`] records the commands that the nodes apply, the leader of each term, and the commands that were acknowledged or refused.
-//! It panics as soon as two recorded events contradict each other.
+//! A [`History`] records the commands that the nodes apply, the leader of each term, and the
+//! commands that were acknowledged or refused. It panics as soon as two recorded events contradict
+//! each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -9,26 +10,31 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use ottla_raft::{LogIndex, NodeId, StateMachine, Term};
 
-/// The recorded events of one quorum, shared by its state machines and clients. A quorum recovery starts a new history.
+/// The recorded events of one quorum, shared by its state machines and clients. A quorum recovery
+/// starts a new history.
 #[derive(Clone, Default)]
 pub(crate) struct History(Arc<Mutex<RecordedEvents>>);
 
 #[derive(Default)]
 struct RecordedEvents {
-    /// Maps each log index to the command applied there, and to the digest of the state after that command.
+    /// Maps each log index to the command applied there, and to the digest of the state after that
+    /// command.
     applied: BTreeMap<u64, (Vec<u8>, u64)>,
     leaders: BTreeMap<u64, NodeId>,
     acknowledged: BTreeMap<u64, Vec<u8>>,
     refused: BTreeSet<Vec<u8>>,
     counts: EventCounts,
-    /// The index of the last command that a quorum recovery kept from the previous quorum, or 0 if there was no recovery.
+    /// The index of the last command that a quorum recovery kept from the previous quorum, or 0 if
+    /// there was no recovery.
     inherited: u64,
-    /// Set while a quorum recovery replays a node's log, to the last index that the node had applied before the recovery. Commands after
-    /// this index may be uncommitted, so they overwrite the entries of `applied` instead of being compared with them.
+    /// Set while a quorum recovery replays a node's log, to the last index that the node had
+    /// applied before the recovery. Commands after this index may be uncommitted, so they overwrite
+    /// the entries of `applied` instead of being compared with them.
     open_after: Option<u64>,
 }
 
-/// Counts each kind of event. A total of zero over all seeds means that the simulation does not cover that event.
+/// Counts each kind of event. A total of zero over all seeds means that the simulation does not
+/// cover that event.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct EventCounts {
     pub(crate) elections: u64,
@@ -52,7 +58,8 @@ pub(crate) struct EventCounts {
     pub(crate) full_disks: u64,
     pub(crate) refused_writes: u64,
     pub(crate) slow_disks: u64,
-    /// The longest time, in milliseconds, from the end of all faults until a majority had confirmed a leader.
+    /// The longest time, in milliseconds, from the end of all faults until a majority had confirmed
+    /// a leader.
     pub(crate) leader_after_ms_max: u64,
 }
 
@@ -126,7 +133,8 @@ impl History {
         self.lock().counts
     }
 
-    /// Records an applied command and checks invariant Q1: at each index, all nodes apply the same command and reach the same state.
+    /// Records an applied command and checks invariant Q1: at each index, all nodes apply the same
+    /// command and reach the same state.
     fn on_command_applied(&self, node: NodeId, index: u64, command: &[u8], digest: u64) {
         let mut facts = self.lock();
         assert!(
@@ -167,7 +175,8 @@ impl History {
         }
     }
 
-    /// Creates the history of a recovered quorum. The recovery starts from a node that had applied the commands of `self` up to `last`.
+    /// Creates the history of a recovered quorum. The recovery starts from a node that had applied
+    /// the commands of `self` up to `last`.
     pub(crate) fn copy_for_recovered_quorum(&self, last: u64) -> Self {
         Self(Arc::new(Mutex::new(RecordedEvents {
             applied: self.lock().applied.clone(),
@@ -176,14 +185,16 @@ impl History {
         })))
     }
 
-    /// Notes that a quorum recovery has kept the Raft log up to the index `last`. Forgets the commands that were applied after that index.
+    /// Notes that a quorum recovery has kept the Raft log up to the index `last`. Forgets the
+    /// commands that were applied after that index.
     pub(crate) fn record_last_recovered_index(&self, last: u64) {
         let mut facts = self.lock();
         facts.applied.split_off(&(last + 1));
         (facts.inherited, facts.open_after) = (last, None);
     }
 
-    /// Returns the commands up to the index `last`, without the commands that a recovery kept from the previous quorum.
+    /// Returns the commands up to the index `last`, without the commands that a recovery kept from
+    /// the previous quorum.
     pub(crate) fn commands_since_recovery(&self, last: u64) -> Vec<String> {
         let facts = self.lock();
         let own = facts
@@ -230,7 +241,8 @@ impl History {
         self.lock().acknowledged.keys().next_back().copied()
     }
 
-    /// Checks that the final log, which ends at `last`, has every acknowledged command (invariant Q4) and no command twice (invariant Q1).
+    /// Checks that the final log, which ends at `last`, has every acknowledged command (invariant
+    /// Q4) and no command twice (invariant Q1).
     pub(crate) fn assert_no_command_lost_or_duplicated(&self, last: u64) {
         let facts = self.lock();
         for (index, command) in &facts.acknowledged {
@@ -253,7 +265,8 @@ impl History {
     }
 }
 
-/// A state machine whose state is a running hash of all applied commands. It reports each command to the `History`.
+/// A state machine whose state is a running hash of all applied commands. It reports each command
+/// to the `History`.
 pub(crate) struct HashingStateMachine {
     node: NodeId,
     history: History,

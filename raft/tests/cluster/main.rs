@@ -1,16 +1,21 @@
-//! Simulates three nodes in one process, with disks that lose unsynced data and a network that drops messages. Checks the crate's
-//! invariants Q1 to Q4, and that a restored snapshot gives the same state as applying the commands (invariant M1).
+//! Simulates three nodes in one process, with disks that lose unsynced data and a network that
+//! drops messages. Checks the crate's invariants Q1 to Q4, and that a restored snapshot gives the
+//! same state as applying the commands (invariant M1).
 //!
-//! Each seed is one simulation on a virtual clock. The cluster starts with three nodes or grows from one, and the one-way latency is up to
-//! 200 ms. For about twelve seconds the cluster runs under load, with elections, power failures, kills, network partitions, snapshots, and
-//! full or replaced disks. Then the faults stop and the final checks run.
+//! Each seed is one simulation on a virtual clock. The cluster starts with three nodes or grows
+//! from one, and the one-way latency is up to 200 ms. For about twelve seconds the cluster runs
+//! under load, with elections, power failures, kills, network partitions, snapshots, and full or
+//! replaced disks. Then the faults stop and the final checks run.
 //!
-//! A failure prints its seed. `OTTLA_SEED=n` runs that seed, and `OTTLA_SEEDS=n` runs the first n seeds. A seed does not fix the order in
-//! which tokio wakes the tasks that wait on one `watch` channel, so a failure may need several runs to recur.
+//! A failure prints its seed. `OTTLA_SEED=n` runs that seed, and `OTTLA_SEEDS=n` runs the first n
+//! seeds. A seed does not fix the order in which tokio wakes the tasks that wait on one `watch`
+//! channel, so a failure may need several runs to recur.
 //!
-//! Without these variables, the tests run only a few seeds. The long-running test `cluster/simulated-quorum` runs many more.
+//! Without these variables, the tests run only a few seeds. The long-running test
+//! `cluster/simulated-quorum` runs many more.
 //!
-//! The simulations in [`operated`] have less load, more nodes, and an operator who changes the voters and recovers the quorum.
+//! The simulations in [`operated`] have less load, more nodes, and an operator who changes the
+//! voters and recovers the quorum.
 
 #![allow(
     clippy::unwrap_used,
@@ -36,14 +41,17 @@ use crate::history::EventCounts;
 use crate::operated::{ClusterWithOperator, EVENT_NAMES};
 use crate::world::SimulatedCluster;
 
-/// Seeds in which the cluster starts with node 1 alone and then grows, and in which the log is too long for one append request.
+/// Seeds in which the cluster starts with node 1 alone and then grows, and in which the log is too
+/// long for one append request.
 ///
-/// If the disk of node 1 is wiped, the node first receives only the oldest entries, which list node 1 as the sole voter. The node must not
-/// elect itself at that point. The mutation test `a-voter-is-a-node-with-its-directory` introduces exactly this bug.
+/// If the disk of node 1 is wiped, the node first receives only the oldest entries, which list node
+/// 1 as the sole voter. The node must not elect itself at that point. The mutation test
+/// `a-voter-is-a-node-with-its-directory` introduces exactly this bug.
 const LONG_LOG_REGRESSION_SEEDS: [u64; 23] = [
     10, 18, 22, 23, 27, 30, 42, 44, 47, 48, 52, 56, 60, 72, 75, 77, 79, 80, 83, 86, 88, 95, 99,
 ];
-/// Extra seeds, which a test runs until every kind of event has happened. A fixed number of seeds would sometimes miss a rare event.
+/// Extra seeds, which a test runs until every kind of event has happened. A fixed number of seeds
+/// would sometimes miss a rare event.
 const EXTRA_COVERAGE_SEEDS: Range<u64> = 100..300;
 
 fn simulate_random_faults(seed: u64) -> EventCounts {
@@ -116,7 +124,8 @@ fn number_from_env(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap())
 }
 
-/// Returns the seeds that `OTTLA_SEED` or `OTTLA_SEEDS` selects, or `None` if neither variable is set.
+/// Returns the seeds that `OTTLA_SEED` or `OTTLA_SEEDS` selects, or `None` if neither variable is
+/// set.
 fn seeds_from_env() -> Option<Range<u64>> {
     if let Some(seed) = number_from_env("OTTLA_SEED") {
         return Some(seed..seed + 1);
@@ -124,7 +133,8 @@ fn seeds_from_env() -> Option<Range<u64>> {
     number_from_env("OTTLA_SEEDS").map(|count| 0..count)
 }
 
-/// Calls `run` with the seeds `0..count`, or with the seeds that `OTTLA_SEED` or `OTTLA_SEEDS` selects.
+/// Calls `run` with the seeds `0..count`, or with the seeds that `OTTLA_SEED` or `OTTLA_SEEDS`
+/// selects.
 fn run_seeds<T: Send + 'static>(count: u64, run: fn(u64) -> T) -> Vec<T> {
     run_seeds_in_parallel(seeds_from_env().unwrap_or(0..count), run)
 }
@@ -152,7 +162,8 @@ fn run_seeds_in_parallel<T: Send + 'static>(
         .collect()
 }
 
-/// Prints how often each event happened. Fails if an event never happened, unless only one seed was run.
+/// Prints how often each event happened. Fails if an event never happened, unless only one seed was
+/// run.
 fn assert_all_events_occurred(seeds: usize, counts: &[(&str, u64)]) {
     println!("{seeds} seeds: {counts:?}");
     for (name, count) in counts {
@@ -160,8 +171,9 @@ fn assert_all_events_occurred(seeds: usize, counts: &[(&str, u64)]) {
     }
 }
 
-/// Calls `run` for each of `seeds`. If some kind of event has not occurred by then, continues with `EXTRA_COVERAGE_SEEDS` until it has,
-/// and fails if it never does. `sum` adds up the event counts of the runs.
+/// Calls `run` for each of `seeds`. If some kind of event has not occurred by then, continues with
+/// `EXTRA_COVERAGE_SEEDS` until it has, and fails if it never does. `sum` adds up the event counts
+/// of the runs.
 ///
 /// If `OTTLA_SEED` or `OTTLA_SEEDS` is set, only the selected seeds run.
 fn run_seeds_until_each_event_kind_occurs<T: Send + 'static>(

@@ -1,4 +1,5 @@
-//! A simulated network that delays and drops messages at random. Tests can also cut its links and add firewall rules.
+//! A simulated network that delays and drops messages at random. Tests can also cut its links and
+//! add firewall rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,15 +20,17 @@ struct NetworkState {
     history: History,
     /// The current process of each node, with its incarnation number.
     nodes: BTreeMap<NodeId, (u64, Raft)>,
-    /// The incarnation numbers of stale processes. A process is stale if a newer process has taken over its node id. It can still make
-    /// calls.
+    /// The incarnation numbers of stale processes. A process is stale if a newer process has taken
+    /// over its node id. It can still make calls.
     stale_processes: BTreeSet<u64>,
     /// The one-way links `(from, to)` on which every message is lost.
     cut: BTreeSet<(NodeId, NodeId)>,
-    /// Firewall rules, keyed by `(node, is_incoming)`. Each rule blocks the node's incoming or outgoing calls, but not responses. A
-    /// blocked call fails at once if the value is `true`, and is silently dropped if it is `false`.
+    /// Firewall rules, keyed by `(node, is_incoming)`. Each rule blocks the node's incoming or
+    /// outgoing calls, but not responses. A blocked call fails at once if the value is `true`, and
+    /// is silently dropped if it is `false`.
     closed: BTreeMap<(NodeId, bool), bool>,
-    /// A node that freezes periodically, and the start time of this fault. The node is responsive for the first 50 ms of every 500 ms.
+    /// A node that freezes periodically, and the start time of this fault. The node is responsive
+    /// for the first 50 ms of every 500 ms.
     limping: Option<(NodeId, Instant)>,
     drop_percent: u64,
     delay_us_max: u64,
@@ -58,7 +61,8 @@ impl Network {
         self.lock().distance = distance;
     }
 
-    /// Whether the link between the two nodes is uncut in both directions. Firewall rules and random drops are not considered.
+    /// Whether the link between the two nodes is uncut in both directions. Firewall rules and
+    /// random drops are not considered.
     pub(crate) fn are_connected(&self, one: NodeId, other: NodeId) -> bool {
         let wires = self.lock();
         !wires.cut.contains(&(one, other)) && !wires.cut.contains(&(other, one))
@@ -76,7 +80,8 @@ impl Network {
         self.lock().nodes.remove(&node);
     }
 
-    /// Drops the network's handles to all nodes. This breaks the reference cycle that would otherwise leak the network and the nodes.
+    /// Drops the network's handles to all nodes. This breaks the reference cycle that would
+    /// otherwise leak the network and the nodes.
     pub(crate) fn detach_all(&self) {
         self.lock().nodes.clear();
     }
@@ -110,7 +115,8 @@ impl Network {
         self.lock().limping = Some((node, Instant::now()));
     }
 
-    /// Returns `Some(true)` if a firewall rule refuses the call, `Some(false)` if a rule drops the call, and `None` if no rule applies.
+    /// Returns `Some(true)` if a firewall rule refuses the call, `Some(false)` if a rule drops the
+    /// call, and `None` if no rule applies.
     fn firewall_verdict_for_call(&self, from: NodeId, to: NodeId) -> Option<bool> {
         let wires = self.lock();
         wires
@@ -145,8 +151,8 @@ impl Network {
     }
 }
 
-/// The transport of one simulated process of a node. Once a newer process has replaced it, its calls fail, unless the test has called
-/// `allow_calls_from_stale_process`.
+/// The transport of one simulated process of a node. Once a newer process has replaced it, its
+/// calls fail, unless the test has called `allow_calls_from_stale_process`.
 pub(crate) struct ProcessTransport {
     pub(crate) node: NodeId,
     pub(crate) incarnation: u64,
@@ -169,7 +175,8 @@ impl ProcessTransport {
         .await;
         let (incarnation, raft) = self.network.current_process_of_node(to)?;
         let answer = raft.handle(&request).await;
-        // Drop the response if, during the call, the recipient has stopped or restarted, or the caller has lost its network access.
+        // Drop the response if, during the call, the recipient has stopped or restarted, or the
+        // caller has lost its network access.
         let still = self
             .network
             .current_process_of_node(to)
@@ -198,8 +205,8 @@ impl ProcessTransport {
             .network
             .current_process_of_node(self.node)
             .map(|(incarnation, _)| incarnation);
-        // Allow the call if this is the node's current process, or if the node has none. A process that is still starting has not been
-        // attached to the network yet.
+        // Allow the call if this is the node's current process, or if the node has none. A process
+        // that is still starting has not been attached to the network yet.
         own.is_none_or(|own| own == self.incarnation)
     }
 }

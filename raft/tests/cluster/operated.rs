@@ -1,8 +1,9 @@
-//! Simulates six nodes and an operator who adds nodes, changes the voters, transfers the leadership and recovers the quorum.
-//! Meanwhile, nodes crash and links are cut.
+//! Simulates six nodes and an operator who adds nodes, changes the voters, transfers the leadership
+//! and recovers the quorum. Meanwhile, nodes crash and links are cut.
 //!
-//! Each recovery starts a new *incarnation* of the quorum with its own [`History`], which panics if two nodes apply different commands at
-//! one index. The operator is careless: after a recovery the old voters often keep running, and the recovered node keeps its directory id.
+//! Each recovery starts a new *incarnation* of the quorum with its own [`History`], which panics if
+//! two nodes apply different commands at one index. The operator is careless: after a recovery the
+//! old voters often keep running, and the recovered node keeps its directory id.
 
 mod membership_manager;
 mod operator;
@@ -22,7 +23,8 @@ use crate::history::{HashingStateMachine, History, StateMachineHandle};
 use crate::network::{Network, ProcessTransport};
 use crate::world::Disk;
 
-/// Nodes 1 to 3 create the cluster, and nodes 4 to 6 join later. Node 6 has only the broker role, so it must not become a voter.
+/// Nodes 1 to 3 create the cluster, and nodes 4 to 6 join later. Node 6 has only the broker role,
+/// so it must not become a voter.
 const NODE_IDS: [NodeId; 6] = [
     NodeId(1),
     NodeId(2),
@@ -183,8 +185,8 @@ impl ClusterWithOperator {
         }
     }
 
-    /// Starts `node` unless it is running. On its first start, the node gets an empty disk and the current cluster id, which changes with
-    /// each quorum recovery.
+    /// Starts `node` unless it is running. On its first start, the node gets an empty disk and the
+    /// current cluster id, which changes with each quorum recovery.
     async fn start_node(self: &Rc<Self>, node: NodeId) {
         let mut host = self
             .host(node)
@@ -248,7 +250,8 @@ impl ClusterWithOperator {
             .is_some_and(|now| now.number == process.number)
     }
 
-    /// For as long as `process` runs, checks that it has no fatal error and that each term has at most one leader (invariant Q2).
+    /// For as long as `process` runs, checks that it has no fatal error and that each term has at
+    /// most one leader (invariant Q2).
     async fn watch_node(self: Rc<Self>, process: Process) {
         let node = process.raft.node();
         let mut leadership = process.raft.leadership();
@@ -265,10 +268,12 @@ impl ClusterWithOperator {
         }
     }
 
-    /// Proposes a unique command that contains `text`, and returns whether the command was acknowledged.
+    /// Proposes a unique command that contains `text`, and returns whether the command was
+    /// acknowledged.
     ///
-    /// The command starts with `process.incarnation`, which identifies the process's quorum. The final check uses this prefix to detect a
-    /// command that has leaked between an old quorum and a recovered quorum.
+    /// The command starts with `process.incarnation`, which identifies the process's quorum. The
+    /// final check uses this prefix to detect a command that has leaked between an old quorum and a
+    /// recovered quorum.
     async fn propose(&self, process: &Process, text: &str) -> bool {
         let command = format!(
             "{}:{}:{text}",
@@ -313,8 +318,9 @@ impl ClusterWithOperator {
         }
     }
 
-    /// Returns the leader if a test proposal to it succeeds, which proves that the leader has applied every earlier command.
-    /// Ignores the leaders of old quorums that a recovery has replaced.
+    /// Returns the leader if a test proposal to it succeeds, which proves that the leader has
+    /// applied every earlier command. Ignores the leaders of old quorums that a recovery has
+    /// replaced.
     async fn find_leader_that_can_commit(&self) -> Option<Process> {
         let leaders = self
             .leaders()
@@ -340,8 +346,9 @@ impl ClusterWithOperator {
         }
     }
 
-    /// Ends the faults and makes every node join the most recently created quorum. Then checks that the membership converges, that all
-    /// nodes reach the same state, and that this quorum has lost no acknowledged command.
+    /// Ends the faults and makes every node join the most recently created quorum. Then checks that
+    /// the membership converges, that all nodes reach the same state, and that this quorum has lost
+    /// no acknowledged command.
     async fn end_faults_and_assert_convergence(self: &Rc<Self>) {
         self.network.heal();
         for node in NODE_IDS {

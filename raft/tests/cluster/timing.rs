@@ -1,4 +1,5 @@
-//! Checks on the virtual clock that failover is fast and that distant nodes keep their leader, as design decision 0019 requires.
+//! Checks on the virtual clock that failover is fast and that distant nodes keep their leader, as
+//! design decision 0019 requires.
 
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use crate::{run_on_virtual_clock, run_seeds, simulate_scenario};
 
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// An openraft leader accepts commands only if a majority has answered a call that was sent within openraft's lease period. That period
-/// must be longer than this crate's own lease of 240 ms. Otherwise nodes with a network latency of 300 ms could never commit.
+/// An openraft leader accepts commands only if a majority has answered a call that was sent within
+/// openraft's lease period. That period must be longer than this crate's own lease of 240 ms.
+/// Otherwise nodes with a network latency of 300 ms could never commit.
 #[test]
 fn nodes_300_ms_apart_keep_their_leader_and_commit() {
     for seed in 0..3 {

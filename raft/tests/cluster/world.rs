@@ -1,4 +1,5 @@
-//! The simulated cluster of three nodes, with their disks and the faults that are injected into them.
+//! The simulated cluster of three nodes, with their disks and the faults that are injected into
+//! them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,14 +47,16 @@ pub(crate) struct SimulatedCluster {
     disks: RefCell<BTreeMap<NodeId, Disk>>,
     running: RefCell<BTreeMap<NodeId, RunningNode>>,
     tasks: RefCell<Vec<JoinHandle<()>>>,
-    /// Extra processes that share a node id with a current process. Each was either left running when its node restarted with a new disk,
-    /// or started on a copy of a node's disk.
+    /// Extra processes that share a node id with a current process. Each was either left running
+    /// when its node restarted with a new disk, or started on a copy of a node's disk.
     stale_processes: RefCell<Vec<RunningNode>>,
     incarnations: Cell<u64>,
     rng: RefCell<Rng>,
-    /// The number of entries between snapshots. Some runs use a value so large that the log is never purged.
+    /// The number of entries between snapshots. Some runs use a value so large that the log is
+    /// never purged.
     snapshot_every: u64,
-    /// The nodes that a background task is restarting. Random crashes and disk replacements skip these nodes.
+    /// The nodes that a background task is restarting. Random crashes and disk replacements skip
+    /// these nodes.
     bouncing: RefCell<BTreeSet<NodeId>>,
     pub(crate) is_over: Cell<bool>,
 }
@@ -102,7 +105,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Creates a cluster with a random latency. At random, the cluster either starts with three voters or grows from a single voter.
+    /// Creates a cluster with a random latency. At random, the cluster either starts with three
+    /// voters or grows from a single voter.
     pub(crate) async fn create_cluster(self: &Rc<Self>) {
         self.create_three_voter_cluster(true).await;
     }
@@ -131,7 +135,8 @@ impl SimulatedCluster {
             let mut leadership = begun.leadership();
             let leads = leadership.wait_for(|now| now.leader.is_some());
             leads.await.expect("it runs");
-            // Commit commands while the first node is alone, so that the other nodes have to catch up when they join.
+            // Commit commands while the first node is alone, so that the other nodes have to catch
+            // up when they join.
             for number in 0..self.with_rng(|rng| rng.below(2000)) {
                 let command = format!("alone:{number}").into_bytes();
                 let applied = begun.propose(command.clone()).await.expect("it is alone");
@@ -153,7 +158,8 @@ impl SimulatedCluster {
         self.start_with_write_delay(node, Some(delay)).await;
     }
 
-    /// Starts a second process on a copy of the disk of `node`. The clone can call other nodes, but calls to `node` reach the original.
+    /// Starts a second process on a copy of the disk of `node`. The clone can call other nodes, but
+    /// calls to `node` reach the original.
     pub(crate) async fn start_second_process_on_disk_copy(&self, node: NodeId) {
         let Disk { disk, directory } = self.disk(node);
         let incarnation = u64::MAX;
@@ -209,7 +215,8 @@ impl SimulatedCluster {
         };
         config.seed = Some(self.with_rng(Rng::next_u64));
         if self.with_rng(|rng| rng.chance(20)) {
-            // Schedule a power failure within the next 40 disk operations, so that it may interrupt the node's startup.
+            // Schedule a power failure within the next 40 disk operations, so that it may interrupt
+            // the node's startup.
             self.with_rng(|rng| disk.crash_in(rng.below(40), rng.next_u64()));
         }
         disk.limit_space(None);
@@ -263,8 +270,9 @@ impl SimulatedCluster {
         }
     }
 
-    /// Records each term in which this process is the leader, to detect two leaders in one term. Also panics if Raft reports a fatal
-    /// error, unless the test has stopped or replaced the process, or cut its power.
+    /// Records each term in which this process is the leader, to detect two leaders in one term.
+    /// Also panics if Raft reports a fatal error, unless the test has stopped or replaced the
+    /// process, or cut its power.
     async fn watch_node(self: Rc<Self>, node: NodeId, incarnation: u64, raft: Raft) {
         let mut leadership = raft.leadership();
         loop {
@@ -283,7 +291,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Whether the node's disk has lost power since its process started, so that the process should count as dead.
+    /// Whether the node's disk has lost power since its process started, so that the process should
+    /// count as dead.
     fn has_lost_power(&self, node: NodeId) -> bool {
         let running = self.running.borrow();
         running
@@ -291,7 +300,8 @@ impl SimulatedCluster {
             .is_some_and(|now| now.crashes != self.disk(node).disk.counts().crashes)
     }
 
-    /// Returns the node's current process, or occasionally an old process that has the same node id.
+    /// Returns the node's current process, or occasionally an old process that has the same node
+    /// id.
     pub(crate) fn pick_current_or_replaced_process(&self, node: NodeId) -> Option<RunningNode> {
         let stale_processes = self.stale_processes.borrow();
         let mut stale_processes = stale_processes.iter();
@@ -328,7 +338,8 @@ impl SimulatedCluster {
             disk.kill();
             self.history.update_counts(|counts| counts.kills += 1);
         }
-        // Shut down only to free the node's memory. The simulated disk already rejects all writes from the killed process.
+        // Shut down only to free the node's memory. The simulated disk already rejects all writes
+        // from the killed process.
         tokio::task::spawn_local(async move { running.raft.shutdown().await });
     }
 
@@ -385,7 +396,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Makes a random disk full for up to five seconds. At random, either all writes fail or only the writes that grow a file.
+    /// Makes a random disk full for up to five seconds. At random, either all writes fail or only
+    /// the writes that grow a file.
     fn fill_random_disk_temporarily(self: &Rc<Self>) {
         let disk = self
             .disk(NODE_IDS[self.with_rng(|rng| rng.index(NODE_IDS.len()))])
@@ -406,8 +418,9 @@ impl SimulatedCluster {
         });
     }
 
-    /// Checks that a leader is elected when the old leader is dead, the node with the longest log has a full disk, and the third node lags.
-    /// Returns `false` if this situation could not be set up.
+    /// Checks that a leader is elected when the old leader is dead, the node with the longest log
+    /// has a full disk, and the third node lags. Returns `false` if this situation could not be set
+    /// up.
     pub(crate) async fn check_election_with_full_disk_and_lagging_voter(self: &Rc<Self>) -> bool {
         self.wait_for_read_index().await.expect("all is well");
         while !self.are_all_nodes_voters() {
@@ -451,8 +464,8 @@ impl SimulatedCluster {
             .await
             .is_err()
         {
-            // The scenario cannot be set up with this seed. It needs node `full` to store one more entry in its remaining preallocated
-            // space, but that entry was not committed in time.
+            // The scenario cannot be set up with this seed. It needs node `full` to store one more
+            // entry in its remaining preallocated space, but that entry was not committed in time.
             return false;
         }
         self.kill_node(leader, false);
@@ -464,7 +477,8 @@ impl SimulatedCluster {
         true
     }
 
-    /// Restarts a random node with an empty disk. Like a careful operator, this acts only while all nodes are voters.
+    /// Restarts a random node with an empty disk. Like a careful operator, this acts only while all
+    /// nodes are voters.
     fn replace_random_disk_if_safe(self: &Rc<Self>) {
         let node = NODE_IDS[self.with_rng(|rng| rng.index(NODE_IDS.len()))];
         if !self.are_all_nodes_voters() || !self.bouncing.borrow_mut().insert(node) {
@@ -494,8 +508,9 @@ impl SimulatedCluster {
         });
     }
 
-    /// Turns a node's process into a zombie: it keeps running, but the network delivers no more calls to it. After a random delay, the
-    /// network delivers the zombie's outgoing calls, even if a new process has taken over its node id.
+    /// Turns a node's process into a zombie: it keeps running, but the network delivers no more
+    /// calls to it. After a random delay, the network delivers the zombie's outgoing calls, even if
+    /// a new process has taken over its node id.
     fn make_process_stale(&self, node: NodeId) {
         let Some(running) = self.running.borrow_mut().remove(&node) else {
             return;
@@ -513,8 +528,8 @@ impl SimulatedCluster {
         self.stale_processes.borrow_mut().push(running);
     }
 
-    /// Whether there is a leader, and its committed membership lists every node as a voter. Each node must be listed with the disk that
-    /// it has now, not with an earlier one.
+    /// Whether there is a leader, and its committed membership lists every node as a voter. Each
+    /// node must be listed with the disk that it has now, not with an earlier one.
     pub(crate) fn are_all_nodes_voters(&self) -> bool {
         let metrics = NODE_IDS
             .into_iter()
@@ -538,7 +553,8 @@ impl SimulatedCluster {
         self.history.update_counts(|counts| counts.partitions += 1);
     }
 
-    /// Kills `nodes` or cuts their power, and restarts each node after a random pause. A power cut may be delayed to interrupt a write.
+    /// Kills `nodes` or cuts their power, and restarts each node after a random pause. A power cut
+    /// may be delayed to interrupt a write.
     fn crash_and_restart(self: &Rc<Self>, nodes: Vec<NodeId>) {
         let is_power_cut = self.with_rng(|rng| rng.chance(70));
         for node in nodes {
@@ -566,7 +582,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Waits for a scheduled power failure, but at most 200 ms, because an idle node may not write enough to trigger it.
+    /// Waits for a scheduled power failure, but at most 200 ms, because an idle node may not write
+    /// enough to trigger it.
     async fn wait_for_power_cut(&self, node: NodeId) {
         for _ in 0..200 {
             if self.has_lost_power(node) || !self.is_running(node) {
@@ -576,7 +593,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Tells the clients to stop, heals the network and the full disks, and waits until every node is a voter again.
+    /// Tells the clients to stop, heals the network and the full disks, and waits until every node
+    /// is a voter again.
     pub(crate) async fn heal_and_wait_for_voters(self: &Rc<Self>) {
         self.is_over.set(true);
         self.network.heal();
@@ -588,7 +606,8 @@ impl SimulatedCluster {
         while !self.bouncing.borrow().is_empty() {
             sleep(Duration::from_millis(10)).await;
         }
-        // Stop the stale processes, which share a node id with a current process. A stale process could otherwise stay the leader forever.
+        // Stop the stale processes, which share a node id with a current process. A stale process
+        // could otherwise stay the leader forever.
         for namesake in self.stale_processes.take() {
             namesake.raft.shutdown().await;
         }
@@ -614,11 +633,13 @@ impl SimulatedCluster {
         }
     }
 
-    /// Checks that all nodes have the same state and that no acknowledged command is lost. Call this after all clients have stopped.
+    /// Checks that all nodes have the same state and that no acknowledged command is lost. Call
+    /// this after all clients have stopped.
     pub(crate) async fn assert_nodes_agree_and_lost_no_command(&self) {
         let mut states = self.read_node_states_once_caught_up().await;
         for _ in 0..10 {
-            // Read the states again if their indexes differ. A proposal with an unknown outcome may have been committed between the reads.
+            // Read the states again if their indexes differ. A proposal with an unknown outcome may
+            // have been committed between the reads.
             if states.iter().any(|state| state.last != states[0].last) {
                 states = self.read_node_states_once_caught_up().await;
             }
@@ -638,7 +659,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Waits until every node has applied all entries that are committed now, and returns each node's state.
+    /// Waits until every node has applied all entries that are committed now, and returns each
+    /// node's state.
     async fn read_node_states_once_caught_up(&self) -> Vec<AppliedIndexAndHash> {
         let read = self.wait_for_read_index().await;
         let mut states = Vec::new();
@@ -653,7 +675,8 @@ impl SimulatedCluster {
         states
     }
 
-    /// Waits until a majority confirms some node as the leader, and returns that leader's read index. Returns `None` after 20 seconds.
+    /// Waits until a majority confirms some node as the leader, and returns that leader's read
+    /// index. Returns `None` after 20 seconds.
     async fn wait_for_read_index(&self) -> Option<LogIndex> {
         let begin = Instant::now();
         while begin.elapsed() < Duration::from_secs(20) {

@@ -1,4 +1,5 @@
-//! Helpers for a single-node quorum on a simulated disk. Its state machine keeps a list of the applied commands.
+//! Helpers for a single-node quorum on a simulated disk. Its state machine keeps a list of the
+//! applied commands.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -150,7 +151,8 @@ pub(crate) async fn create_single_node_quorum(
     (raft, journal)
 }
 
-/// Empties the file `durable`, which records how far the log was synced. A power failure can have the same effect.
+/// Empties the file `durable`, which records how far the log was synced. A power failure can have
+/// the same effect.
 pub(crate) fn erase_synced_position(disk: &SimDisk) {
     disk.plant(Path::new("/q/log/durable"), Vec::new());
 }

@@ -1,4 +1,5 @@
-//! Tests that damage to synced files is detected, and that a single-node quorum then either recovers every entry or refuses to start.
+//! Tests that damage to synced files is detected, and that a single-node quorum then either
+//! recovers every entry or refuses to start.
 
 use std::path::Path;
 
@@ -14,8 +15,8 @@ use ottla_sim_disk::SimDisk;
 const DIR: &str = "/q";
 const COMMAND_COUNT: u8 = 6;
 
-/// Returns the disk of a node that committed `COMMAND_COUNT` commands and was then killed. With `is_purged`, a snapshot has replaced the
-/// first half of the commands.
+/// Returns the disk of a node that committed `COMMAND_COUNT` commands and was then killed. With
+/// `is_purged`, a snapshot has replaced the first half of the commands.
 async fn disk_with_commands(is_purged: bool) -> SimDisk {
     let disk = SimDisk::new();
     let (raft, _) = create_single_node_quorum(&disk, config()).await;
@@ -35,8 +36,8 @@ fn is_damaged(disk: &SimDisk) -> bool {
     matches!(problems[..], [StartError::Corrupt { .. }, ..])
 }
 
-/// Calls `Raft::salvage` on the damaged `disk`, and returns whether the disk was repaired. A repaired disk must have all commands.
-/// An unrepaired disk must still be reported as damaged.
+/// Calls `Raft::salvage` on the damaged `disk`, and returns whether the disk was repaired. A
+/// repaired disk must have all commands. An unrepaired disk must still be reported as damaged.
 async fn try_repair_disk_and_verify_outcome(disk: &SimDisk) -> bool {
     assert!(is_damaged(disk));
     assert!(matches!(
@@ -94,7 +95,8 @@ fn a_log_with_a_damaged_frame_is_repairable_unless_the_frame_is_an_entry_after_t
     });
 }
 
-/// Regression: a log that had lost its end looked like an intact shorter log, so the node started with outdated metadata.
+/// Regression: a log that had lost its end looked like an intact shorter log, so the node started
+/// with outdated metadata.
 #[test]
 fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
     runtime_with_paused_clock().block_on(async {
@@ -104,7 +106,8 @@ fn a_log_whose_end_is_zeroed_cut_or_removed_is_refused() {
         let is_entry = |item: &Item| matches!(item, Item::Entry { .. });
         let last_entry = frames.iter().rposition(|it| is_entry(&it.item)).unwrap();
         for (at, frame) in frames.iter().enumerate() {
-            // If the file is truncated after the last entry, it loses only the record of the commit index, so the log can be salvaged.
+            // If the file is truncated after the last entry, it loses only the record of the commit
+            // index, so the log can be salvaged.
             let is_whole = at > last_entry;
             let mut content = whole[..usize::try_from(frame.position).unwrap()].to_vec();
             let cut = copy_disk_replacing_first_segment(&disk, content.clone());
@@ -163,7 +166,8 @@ fn a_node_starts_uninitialized_after_its_files_are_renamed_to_backups() {
     });
 }
 
-/// Creates a new quorum from the readable state on `disk`. Returns the description of what was read from the old quorum's files.
+/// Creates a new quorum from the readable state on `disk`. Returns the description of what was read
+/// from the old quorum's files.
 fn recover_quorum(disk: &SimDisk) -> std::io::Result<Remains> {
     let fs = disk.mount();
     let dir = Path::new(DIR);

@@ -1,5 +1,5 @@
-//! Scripted tests of one or a few nodes. The modules share one test binary, because every additional binary would compile openraft's
-//! generic code again.
+//! Scripted tests of one or a few nodes. The modules share one test binary, because every
+//! additional binary would compile openraft's generic code again.
 
 #![allow(
     clippy::unwrap_used,

@@ -15,8 +15,8 @@ use ottla_raft::{
 use ottla_sim_disk::SimDisk;
 use tokio::time::{sleep, timeout};
 
-/// A test network that delivers each call to the node with the recipient's node id. It ignores the directory id, so the nodes themselves
-/// must detect a wrong one.
+/// A test network that delivers each call to the node with the recipient's node id. It ignores the
+/// directory id, so the nodes themselves must detect a wrong one.
 #[derive(Clone, Default)]
 struct LocalNetwork(Arc<Mutex<BTreeMap<NodeId, Raft>>>);
 
@@ -206,7 +206,8 @@ fn a_learner_catches_up_becomes_a_voter_and_leaves() {
     });
 }
 
-/// A node with a wiped disk has a new directory id, so the quorum no longer recognises it as a voter.
+/// A node with a wiped disk has a new directory id, so the quorum no longer recognises it as a
+/// voter.
 #[test]
 fn a_wiped_node_counts_as_a_voter_only_after_it_is_added_again() {
     runtime_with_paused_clock().block_on(async {
@@ -224,7 +225,8 @@ fn a_wiped_node_counts_as_a_voter_only_after_it_is_added_again() {
         nodes[wiped].raft.shutdown().await;
         nodes[wiped] = start_node(&wire, id.0, 99).await;
 
-        // Disconnect the healthy follower. A commit could now succeed only if the leader counted the wiped node as a voter.
+        // Disconnect the healthy follower. A commit could now succeed only if the leader counted
+        // the wiped node as a voter.
         let away = nodes[other].raft.metrics().node;
         let gone = wire.0.lock().unwrap().remove(&away).unwrap();
         let raft = nodes[leading].raft.clone();
@@ -289,15 +291,17 @@ fn malformed_requests_are_answered_and_change_nothing() {
         for call in calls {
             let answer = nodes[0].raft.handle(call).await;
             assert!(answer.starts_with(b"OTRP"));
-            // Send the response back to the node as if it were a request. That malformed request must be answered too.
+            // Send the response back to the node as if it were a request. That malformed request
+            // must be answered too.
             assert!(nodes[0].raft.handle(&answer).await.starts_with(b"OTRP"));
         }
         assert_eq!(nodes[0].raft.metrics().log_end, before);
     });
 }
 
-/// Regression: when a follower had lost entries, the leader repeated the same append forever, or stopped on an assertion in openraft. With
-/// the third voter down, nothing was ever committed again.
+/// Regression: when a follower had lost entries, the leader repeated the same append forever, or
+/// stopped on an assertion in openraft. With the third voter down, nothing was ever committed
+/// again.
 #[test]
 fn a_voter_restored_from_an_old_disk_copy_receives_its_lost_entries_again() {
     for is_purged in [false, true] {
@@ -327,7 +331,8 @@ fn a_voter_restored_from_an_old_disk_copy_receives_its_lost_entries_again() {
     }
 }
 
-/// Regression: the leader sent an empty state in place of a snapshot whose checksum no longer matched.
+/// Regression: the leader sent an empty state in place of a snapshot whose checksum no longer
+/// matched.
 #[test]
 fn a_leader_sends_an_intact_snapshot_although_its_snapshot_file_is_damaged() {
     runtime_with_paused_clock().block_on(async {

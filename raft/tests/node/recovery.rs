@@ -1,5 +1,6 @@
-//! Tests startup with a truncated, torn or damaged log. The node must either recover a prefix that contains everything synced, or refuse to
-//! start. It must never panic or start with a different history.
+//! Tests startup with a truncated, torn or damaged log. The node must either recover a prefix that
+//! contains everything synced, or refuse to start. It must never panic or start with a different
+//! history.
 
 use std::path::Path;
 
@@ -17,7 +18,8 @@ struct SingleSegmentLogFixture {
     disk: SimDisk,
     segment: Vec<u8>,
     commands: Vec<Vec<u8>>,
-    /// For each command, the byte position in `segment` at which its frame ends, not counting the frame's padding.
+    /// For each command, the byte position in `segment` at which its frame ends, not counting the
+    /// frame's padding.
     ends: Vec<usize>,
     /// The byte position in `segment` at which the last frame ends, including its padding.
     end: usize,
@@ -44,8 +46,8 @@ async fn write_log(count: usize) -> SingleSegmentLogFixture {
             ..
         } = frame.item
         {
-            // Compute where the frame's body ends. `frame.size` would include padding, so read the body's size from bytes 8..12 of the
-            // 32-byte frame header.
+            // Compute where the frame's body ends. `frame.size` would include padding, so read the
+            // body's size from bytes 8..12 of the 32-byte frame header.
             let position = usize::try_from(frame.position).unwrap();
             let size = segment[position + 8..position + 12].try_into().unwrap();
             ends.push(position + 32 + usize::try_from(u32::from_le_bytes(size)).unwrap());
@@ -73,7 +75,8 @@ impl SingleSegmentLogFixture {
         Ok((disk, raft, journal))
     }
 
-    /// Counts the commands that end before the first byte at which `content` differs from the original segment.
+    /// Counts the commands that end before the first byte at which `content` differs from the
+    /// original segment.
     fn intact_command_count(&self, content: &[u8]) -> usize {
         let same = content
             .iter()
@@ -84,8 +87,9 @@ impl SingleSegmentLogFixture {
     }
 }
 
-/// Invariant S6, applied to the quorum's log: wherever a write is torn, the log opens with all complete frames before the tear. The log
-/// then accepts new commands, and keeps them across another restart.
+/// Invariant S6, applied to the quorum's log: wherever a write is torn, the log opens with all
+/// complete frames before the tear. The log then accepts new commands, and keeps them across
+/// another restart.
 #[test]
 fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
     runtime_with_paused_clock().block_on(async {
@@ -96,7 +100,8 @@ fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
             let mut content = written.segment.clone();
             content[cut..].fill(0);
             if cut % 3 == 0 {
-                // Put random bytes after the cut, because some disks leave garbage instead of zeros after an interrupted write.
+                // Put random bytes after the cut, because some disks leave garbage instead of zeros
+                // after an interrupted write.
                 let garbage = cut..(cut + 40).min(content.len());
                 content[garbage].fill_with(|| u8::try_from(rng.below(256)).unwrap());
             }
@@ -127,14 +132,15 @@ fn a_log_cut_at_any_byte_of_its_tail_opens_with_every_whole_frame() {
     });
 }
 
-/// A node refuses to start if a synced frame is damaged, with two exceptions. Damage to a frame's padding is ignored. Damage in the last
-/// write looks like a torn write, because the fixture (`write_log`) erases the evidence that this write was synced.
+/// A node refuses to start if a synced frame is damaged, with two exceptions. Damage to a frame's
+/// padding is ignored. Damage in the last write looks like a torn write, because the fixture
+/// (`write_log`) erases the evidence that this write was synced.
 #[test]
 fn a_damaged_byte_in_a_synced_frame_prevents_startup() {
     runtime_with_paused_clock().block_on(async {
         let written = write_log(12).await;
-        // Find the position at which the last write starts. It is in the last frame's `durable` field, which tells how much of the segment
-        // had been synced when that frame was written.
+        // Find the position at which the last write starts. It is in the last frame's `durable`
+        // field, which tells how much of the segment had been synced when that frame was written.
         let frames: Vec<_> = inspect::segment(&written.segment)
             .map(Result::unwrap)
             .collect();
@@ -152,8 +158,9 @@ fn a_damaged_byte_in_a_synced_frame_prevents_startup() {
                         written.commands.starts_with(&commands),
                         "damage at {position}"
                     );
-                    // The node has started, which is correct only if the damaged byte is padding or belongs to the last write. This test
-                    // assumes that any byte that was zero before the damage is padding.
+                    // The node has started, which is correct only if the damaged byte is padding or
+                    // belongs to the last write. This test assumes that any byte that was zero
+                    // before the damage is padding.
                     let is_padding = written.segment[position] == 0;
                     assert!(is_padding || position >= last_group, "damage at {position}");
                     raft.shutdown().await;
@@ -186,8 +193,9 @@ fn a_missing_segment_in_the_middle_is_refused() {
     });
 }
 
-/// Regression: the first segment had lost its last frame, and the second segment held only one write. Recovery mistook the gap for a torn
-/// write at the end of the log, and zeroed the whole second segment.
+/// Regression: the first segment had lost its last frame, and the second segment held only one
+/// write. Recovery mistook the gap for a torn write at the end of the log, and zeroed the whole
+/// second segment.
 #[test]
 fn a_full_segment_that_lost_its_last_frame_prevents_startup() {
     runtime_with_paused_clock().block_on(async {

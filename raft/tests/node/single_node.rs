@@ -1,4 +1,5 @@
-//! Tests that a single-node quorum elects itself at once, keeps acknowledged commands, and reports failures.
+//! Tests that a single-node quorum elects itself at once, keeps acknowledged commands, and reports
+//! failures.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -114,8 +115,8 @@ fn initialization_fails_if_the_node_is_listed_with_another_directory_id() {
     });
 }
 
-/// On a full disk, the log uses its preallocated space and then refuses commands. Once space is freed, the log accepts commands again
-/// without a restart (design decision 0022).
+/// On a full disk, the log uses its preallocated space and then refuses commands. Once space is
+/// freed, the log accepts commands again without a restart (design decision 0022).
 #[test]
 fn commands_are_refused_on_a_full_disk_until_space_is_freed() {
     runtime_with_paused_clock().block_on(async {
@@ -161,7 +162,8 @@ fn an_idle_quorum_notices_that_its_disk_has_space_again() {
     });
 }
 
-/// On a full disk, saving a snapshot must wait rather than fail, because openraft stops the node if a snapshot fails.
+/// On a full disk, saving a snapshot must wait rather than fail, because openraft stops the node if
+/// a snapshot fails.
 #[test]
 fn a_snapshot_on_a_full_disk_waits_for_space_without_stopping_the_node() {
     runtime_with_paused_clock().block_on(async {
@@ -192,7 +194,8 @@ fn a_snapshot_on_a_full_disk_waits_for_space_without_stopping_the_node() {
     });
 }
 
-/// The node starts without a preallocated next segment (`spare.log`), and the disk has no space to create that segment.
+/// The node starts without a preallocated next segment (`spare.log`), and the disk has no space to
+/// create that segment.
 #[tokio::test]
 async fn a_node_started_on_a_full_disk_refuses_commands_until_space_is_freed() {
     let disk = SimDisk::new();
@@ -306,8 +309,9 @@ fn commands_larger_than_a_segment_are_durable_and_trigger_snapshots() {
             raft.propose(command.clone()).await.unwrap();
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        // A snapshot is due after 16 segments' worth of commands, which is every third command here. At the second snapshot, the log
-        // purges the entries that the first snapshot includes.
+        // A snapshot is due after 16 segments' worth of commands, which is every third command
+        // here. At the second snapshot, the log purges the entries that the first snapshot
+        // includes.
         let metrics = raft.metrics();
         assert!(metrics.purged.is_some() && metrics.purged < metrics.snapshot);
         assert!(metrics.snapshot < metrics.applied);
@@ -332,8 +336,9 @@ fn small_commands_succeed_after_a_large_command_is_refused_for_lack_of_space() {
             answer.expect("the log is blocked")
         };
         disk.limit_space(Some(0));
-        // The 61 KiB command would fit into a segment, but is refused too. For a command larger than three quarters of a segment, the log
-        // first preallocates more space, which fails here.
+        // The 61 KiB command would fit into a segment, but is refused too. For a command larger
+        // than three quarters of a segment, the log first preallocates more space, which fails
+        // here.
         for size in [400 << 10, 61 << 10] {
             assert!(matches!(propose(size).await, Err(ProposeError::DiskFull)));
             assert!(!raft.metrics().is_disk_full);

@@ -1,8 +1,10 @@
-//! Audits *interventions*: requests with which an operator changes an application's state, such as an `OffsetCommit` that resets offsets.
+//! Audits *interventions*: requests with which an operator changes an application's state, such as
+//! an `OffsetCommit` that resets offsets.
 //!
-//! Applications use these APIs all the time, so only some requests are recorded. The protocol does not mark an operator's request, so the
-//! broker recognizes admin tools by their client id. Two actions are recorded for any client id: an `InitProducerId` that aborts another
-//! producer's open transaction, and an export of credentials.
+//! Applications use these APIs all the time, so only some requests are recorded. The protocol does
+//! not mark an operator's request, so the broker recognizes admin tools by their client id. Two
+//! actions are recorded for any client id: an `InitProducerId` that aborts another producer's open
+//! transaction, and an export of credentials.
 
 use ottla_coordinator::transaction::request::{Answer, Operation};
 use ottla_coordinator::transaction::state::State;
@@ -35,8 +37,9 @@ pub(super) enum OperatorIntervention {
     CredentialExport,
 }
 
-/// Whether the request comes from the `ottla` CLI or Kafka's admin client. Requests from mirrors do not count: mirrors use the CLI's client
-/// id too, and their offset commits every few seconds would flood the audit log.
+/// Whether the request comes from the `ottla` CLI or Kafka's admin client. Requests from mirrors do
+/// not count: mirrors use the CLI's client id too, and their offset commits every few seconds would
+/// flood the audit log.
 fn is_from_admin_tool(cx: &Context) -> bool {
     let is_admin = |id: &str| id.starts_with(ADMIN_CLIENT_ID_PREFIX);
     (cx.has_ottla_client_id() || cx.client_id.as_deref().is_some_and(is_admin))
@@ -44,12 +47,14 @@ fn is_from_admin_tool(cx: &Context) -> bool {
 }
 
 impl OperatorIntervention {
-    /// Classifies a request that may be an operator's action. [`Self::check_needs_audit`] then decides whether to audit it.
+    /// Classifies a request that may be an operator's action. [`Self::check_needs_audit`] then
+    /// decides whether to audit it.
     pub(super) fn from_request(cx: &Context, body: &Body) -> Option<Self> {
         match cx.api {
             ApiKey::InitProducerId => {
                 let asked = InitProducerIdRequest::decode(&mut body.reader(), cx.version).ok()?;
-                // A request with a producer id only bumps the sender's own epoch, so it is not audited.
+                // A request with a producer id only bumps the sender's own epoch, so it is not
+                // audited.
                 let id = asked.transactional_id.filter(|_| asked.producer_id < 0)?;
                 Some(Self::ProducerTakeover {
                     id: id.into_owned(),
@@ -69,8 +74,9 @@ impl OperatorIntervention {
         }
     }
 
-    /// Whether the request must be audited. An `InitProducerId` is audited only if it comes from an admin tool or finds a transaction open.
-    /// Call this before the request is handled, because handling aborts the open transaction.
+    /// Whether the request must be audited. An `InitProducerId` is audited only if it comes from an
+    /// admin tool or finds a transaction open. Call this before the request is handled, because
+    /// handling aborts the open transaction.
     pub(super) async fn check_needs_audit(&mut self, cx: &Context) -> bool {
         let Self::ProducerTakeover { id, was_open } = self else {
             return true;
@@ -132,7 +138,8 @@ fn group_resource(name: &str) -> String {
     format!("Group:{}", shortened(name))
 }
 
-/// Returns an audit entry for each partition of an `OffsetCommit`. The response must list the partitions in the order of the request.
+/// Returns an audit entry for each partition of an `OffsetCommit`. The response must list the
+/// partitions in the order of the request.
 fn offset_reset_targets(
     image: &MetadataImage,
     asked: &OffsetCommitRequest<'_>,

@@ -1,4 +1,5 @@
-//! Lists a mirror's changes for the audit log. `UpdateMirror` holds only the new state, so it is compared with the earlier metadata.
+//! Lists a mirror's changes for the audit log. `UpdateMirror` holds only the new state, so it is
+//! compared with the earlier metadata.
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::mirror::MirrorChange;
@@ -7,8 +8,9 @@ use ottla_wire::reader::Reader;
 
 use super::targets::Target;
 
-/// Completes the audit entries of an `UpdateMirror` request. It adds the source cluster's address to the mirror's own entry, and appends
-/// an entry for each affected topic, ACL and quota. Does nothing for a dry run or a malformed request.
+/// Completes the audit entries of an `UpdateMirror` request. It adds the source cluster's address
+/// to the mirror's own entry, and appends an entry for each affected topic, ACL and quota. Does
+/// nothing for a dry run or a malformed request.
 pub(super) fn add_mirror_details(
     targets: &mut Vec<Target>,
     before: &MetadataImage,

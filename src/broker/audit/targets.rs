@@ -1,4 +1,5 @@
-//! Defines which admin APIs are audited, and extracts the affected resources and their outcomes from each request and its response.
+//! Defines which admin APIs are audited, and extracts the affected resources and their outcomes
+//! from each request and its response.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,8 @@ pub(super) struct Target {
     pub(super) error: ErrorCode,
 }
 
-/// A function that lists the resources that a request affected. Its arguments are the request body, the response body and the API version.
+/// A function that lists the resources that a request affected. Its arguments are the request body,
+/// the response body and the API version.
 pub(super) type TargetExtractor =
     fn(&mut Reader<'_>, &mut Reader<'_>, i16) -> Result<Vec<Target>, DecodeError>;
 
@@ -61,8 +63,9 @@ fn mark_validate_only(validate_only: bool, mut targets: Vec<Target>) -> Vec<Targ
     targets
 }
 
-/// Builds a closure that decodes a request and its response, and binds them to `$asked` and `$told`. The closure returns the audit entries
-/// that the expression `$targets` computes from them.
+/// Builds a closure that decodes a request and its response, and binds them to `$asked` and
+/// `$told`. The closure returns the audit entries that the expression `$targets` computes from
+/// them.
 macro_rules! read {
     ($module:ident :: $request:ident, $response:ident, |$asked:pat_param, $told:ident| $targets:expr) => {
         |request, response, version| {
@@ -73,8 +76,9 @@ macro_rules! read {
     };
 }
 
-/// Returns a function that extracts the affected resources from a request of type `api`, for the audit log. Returns `None` if the API
-/// is not audited, or if only some of its requests are (the `interventions` module handles those).
+/// Returns a function that extracts the affected resources from a request of type `api`, for the
+/// audit log. Returns `None` if the API is not audited, or if only some of its requests are (the
+/// `interventions` module handles those).
 pub(super) fn target_extractor(api: ApiKey) -> Option<TargetExtractor> {
     Some(match api {
         ApiKey::CreateTopics => read!(
@@ -541,7 +545,8 @@ fn partition_target(name: &str, index: i32, error: ErrorCode) -> Target {
     target(topic_resource(name), format!("partition {index}"), error)
 }
 
-/// Returns `parts`. If it is empty, returns one target named `whole` instead, so that a refused or empty request is still audited.
+/// Returns `parts`. If it is empty, returns one target named `whole` instead, so that a refused or
+/// empty request is still audited.
 pub(super) fn targets_or_placeholder(
     parts: Vec<Target>,
     whole: String,
@@ -605,7 +610,8 @@ fn comma_separated(parts: impl Iterator<Item = String>) -> String {
     parts.collect::<Vec<_>>().join(", ")
 }
 
-/// Formats a setting as `key=value` for the audit log. Hides the value of a sensitive or unknown key.
+/// Formats a setting as `key=value` for the audit log. Hides the value of a sensitive or unknown
+/// key.
 fn format_redacted_setting(kind: i8, key: &str, value: Option<&str>) -> String {
     let is_public = kind == LOGGERS
         || topic_keys::find(key).is_some()

@@ -1,12 +1,13 @@
-//! Accounts for the memory of the metrics that clients push. Each time series is charged to the client that pushed it, and counts
-//! against `client.state.max.bytes` (decision 0053).
+//! Accounts for the memory of the metrics that clients push. Each time series is charged to the
+//! client that pushed it, and counts against `client.state.max.bytes` (decision 0053).
 
 use ottla_telemetry::holdings::{Hold, Kind, Size};
 
 use super::instances::MemoryAccount;
 use super::series::SeriesSet;
 
-/// The words that describe [`super::instances::TOTAL_SERIES_BYTES_MAX`] to the operator when that limit causes metrics to be dropped.
+/// The words that describe [`super::instances::TOTAL_SERIES_BYTES_MAX`] to the operator when that
+/// limit causes metrics to be dropped.
 const MEMORY_LIMIT_DESCRIPTION: &str =
     "its fixed limit of 32 MiB for the metrics that clients push";
 

@@ -1,8 +1,10 @@
-//! The client instances that a node knows, and Kafka's rules for how often each may request its subscription and push metrics. Pure: it
-//! uses no I/O and no clock.
+//! The client instances that a node knows, and Kafka's rules for how often each may request its
+//! subscription and push metrics. Pure: it uses no I/O and no clock.
 //!
-//! - There are at most [`INSTANCE_COUNT_MAX`] instances, and their series use at most [`TOTAL_SERIES_BYTES_MAX`] bytes in total.
-//! - A client's metric series is kept only while one of the client's subscriptions asks for that metric.
+//! - There are at most [`INSTANCE_COUNT_MAX`] instances, and their series use at most
+//!   [`TOTAL_SERIES_BYTES_MAX`] bytes in total.
+//! - A client's metric series is kept only while one of the client's subscriptions asks for that
+//!   metric.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -20,12 +22,15 @@ pub(super) const INSTANCE_COUNT_MAX: usize = 16_384;
 pub(super) const TOTAL_SERIES_BYTES_MAX: usize = 32 << 20;
 /// The memory limit for the metric series of one client instance.
 pub(super) const SERIES_BYTES_PER_INSTANCE_MAX: usize = 2 << 20;
-/// The minimum time for which the metrics of an idle client are kept, so that a monitoring system can still scrape their last values.
+/// The minimum time for which the metrics of an idle client are kept, so that a monitoring system
+/// can still scrape their last values.
 const IDLE_TIMEOUT_MIN: Duration = Duration::from_mins(1);
-/// A request triggers a scan for expired instances only if the last scan was at least this long ago.
+/// A request triggers a scan for expired instances only if the last scan was at least this long
+/// ago.
 const EXPIRY_SCAN_INTERVAL: Duration = Duration::from_secs(10);
-/// A telemetry request is accepted even if it arrives this long before the push interval has elapsed. Clients count whole milliseconds on
-/// their own clocks, so a punctual client can appear early.
+/// A telemetry request is accepted even if it arrives this long before the push interval has
+/// elapsed. Clients count whole milliseconds on their own clocks, so a punctual client can appear
+/// early.
 const EARLY_REQUEST_TOLERANCE: Duration = Duration::from_millis(5);
 
 /// Why the broker refuses a `GetTelemetrySubscriptions` or `PushTelemetry` request.
@@ -54,12 +59,15 @@ pub(crate) struct TelemetryPush<'a> {
     pub(crate) payload: &'a [u8],
 }
 
-/// Charges the memory that a client instance's metric series use to the client's memory limit. Dropping the account ends the charge.
+/// Charges the memory that a client instance's metric series use to the client's memory limit.
+/// Dropping the account ends the charge.
 pub(super) trait MemoryAccount: std::fmt::Debug + Send {
-    /// Whether the client's metric series can grow by `growth` bytes without exceeding the client's memory limit.
+    /// Whether the client's metric series can grow by `growth` bytes without exceeding the client's
+    /// memory limit.
     fn has_room_for(&self, growth: usize) -> bool;
 
-    /// Reports that points were dropped because the series of all clients have reached [`TOTAL_SERIES_BYTES_MAX`].
+    /// Reports that points were dropped because the series of all clients have reached
+    /// [`TOTAL_SERIES_BYTES_MAX`].
     fn report_node_limit_reached(&self);
 
     fn set_memory_usage(&mut self, series: &SeriesSet);
@@ -77,34 +85,41 @@ pub(super) struct Instances {
 struct Instance {
     /// The client's details at the time of its first request.
     client: Arc<Client>,
-    /// A weak reference that shows whether the connection of the client's last request is still open.
+    /// A weak reference that shows whether the connection of the client's last request is still
+    /// open.
     connection: Weak<()>,
     last_request_at: MonoMillis,
     merged_subscription: Arc<MergedSubscription>,
-    /// The version of the cluster metadata from which this client instance's subscriptions were taken.
+    /// The version of the cluster metadata from which this client instance's subscriptions were
+    /// taken.
     version: ImageVersion,
     rate_limit: RequestRateLimit,
     is_terminating: bool,
     series: Arc<SeriesSet>,
     pushed_at: WallMillis,
-    /// Counts the memory of `series` against the client's limit. `None` until the first push is stored.
+    /// Counts the memory of `series` against the client's limit. `None` until the first push is
+    /// stored.
     account: Option<Box<dyn MemoryAccount>>,
 }
 
-/// The rate limit of one client's telemetry requests, which refuses requests that arrive before the push interval has elapsed.
+/// The rate limit of one client's telemetry requests, which refuses requests that arrive before the
+/// push interval has elapsed.
 #[derive(Debug, Default)]
 struct RequestRateLimit {
     /// When the current push interval started.
     last_at: Option<MonoMillis>,
-    /// Whether the request at `last_at` was a push rather than a subscription request. If it was not, the next push is accepted at any
-    /// time, because clients send their first push after a random delay.
+    /// Whether the request at `last_at` was a push rather than a subscription request. If it was
+    /// not, the next push is accepted at any time, because clients send their first push after a
+    /// random delay.
     has_pushed: bool,
-    /// Exempts the next subscription request from the rate limit. Set after a push error that makes clients resubscribe at once.
+    /// Exempts the next subscription request from the rate limit. Set after a push error that makes
+    /// clients resubscribe at once.
     may_resubscribe_at_once: bool,
 }
 
 impl RequestRateLimit {
-    /// Starts the next push interval at `now`. Returns `false` and changes nothing if the request is too early.
+    /// Starts the next push interval at `now`. Returns `false` and changes nothing if the request
+    /// is too early.
     fn try_start_push_interval(
         &mut self,
         now: MonoMillis,
@@ -123,7 +138,8 @@ impl RequestRateLimit {
 }
 
 impl Instances {
-    /// Handles `GetTelemetrySubscriptions`: returns which metrics the client must push, and how often.
+    /// Handles `GetTelemetrySubscriptions`: returns which metrics the client must push, and how
+    /// often.
     pub(super) fn subscribe(
         &mut self,
         now: MonoMillis,
@@ -145,7 +161,8 @@ impl Instances {
         }
     }
 
-    /// Validates a push without decoding its payload. On success, returns which metrics the client must push, and how often.
+    /// Validates a push without decoding its payload. On success, returns which metrics the client
+    /// must push, and how often.
     pub(super) fn admit_push(
         &mut self,
         now: MonoMillis,
@@ -180,8 +197,9 @@ impl Instances {
         admitted
     }
 
-    /// Stores the data points of a push that passed `admit_push`. Returns the number of points dropped because of a limit on memory or on
-    /// the number of series. A client at its memory limit can still update its existing series.
+    /// Stores the data points of a push that passed `admit_push`. Returns the number of points
+    /// dropped because of a limit on memory or on the number of series. A client at its memory
+    /// limit can still update its existing series.
     pub(super) fn store_points(
         &mut self,
         now: WallMillis,
@@ -219,7 +237,8 @@ impl Instances {
         refused_count + dropped_count
     }
 
-    /// Drops expired instances. Then returns the instances that have series, each with the time of its last push.
+    /// Drops expired instances. Then returns the instances that have series, each with the time of
+    /// its last push.
     pub(super) fn collect_live_series(
         &mut self,
         now: MonoMillis,
@@ -235,7 +254,8 @@ impl Instances {
             .collect()
     }
 
-    /// Finds or creates the entry for `client`, and records the time of the request. Also applies any changed subscriptions to the entry.
+    /// Finds or creates the entry for `client`, and records the time of the request. Also applies
+    /// any changed subscriptions to the entry.
     fn touch_instance(
         &mut self,
         now: MonoMillis,
@@ -267,7 +287,8 @@ impl Instances {
         instance
     }
 
-    /// Evicts the client instance that has been idle the longest. Instances that have no stored metrics are evicted first.
+    /// Evicts the client instance that has been idle the longest. Instances that have no stored
+    /// metrics are evicted first.
     fn evict_one_instance(&mut self) {
         let all = self.by_key.iter();
         let least = all.min_by_key(|(_, one)| (one.series.size_bytes() > 0, one.last_request_at));
@@ -301,8 +322,8 @@ impl Instance {
         }
     }
 
-    /// If the subscriptions have changed, recomputes which metrics this client must push and how often. Drops the series that are no longer
-    /// requested, and returns their size in bytes.
+    /// If the subscriptions have changed, recomputes which metrics this client must push and how
+    /// often. Drops the series that are no longer requested, and returns their size in bytes.
     fn apply_subscriptions(&mut self, subscriptions: &Subscriptions) -> usize {
         if self.version == subscriptions.version {
             return 0;

@@ -1,8 +1,11 @@
-//! Decodes the payload of a `PushTelemetry` request, which is a `MetricsData` message of OTLP version 1. The message types here declare
-//! only the fields that the broker needs. Pure: it uses no I/O and no clock.
+//! Decodes the payload of a `PushTelemetry` request, which is a `MetricsData` message of OTLP
+//! version 1. The message types here declare only the fields that the broker needs. Pure: it uses
+//! no I/O and no clock.
 //!
-//! - Gauges and sums are read. Histograms and summaries, which neither the Java client nor librdkafka sends, are skipped.
-//! - No message type is recursive and the payload's size is limited, so the decoded size is limited too.
+//! - Gauges and sums are read. Histograms and summaries, which neither the Java client nor
+//!   librdkafka sends, are skipped.
+//! - No message type is recursive and the payload's size is limited, so the decoded size is limited
+//!   too.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +16,16 @@ use super::instances::{Refusal, TelemetryPush};
 use super::series::{Point, SERIES_COUNT_MAX, SeriesId};
 use super::subscription::MergedSubscription;
 
-/// The maximum bytes in a metric's name, or in an attribute's name or value. The limit leaves room for any topic name as a value.
+/// The maximum bytes in a metric's name, or in an attribute's name or value. The limit leaves room
+/// for any topic name as a value.
 pub(super) const NAME_OR_VALUE_BYTES_MAX: usize = 256;
 pub(super) const ATTRIBUTE_COUNT_MAX: usize = 16;
-/// OTLP's `AGGREGATION_TEMPORALITY_DELTA`, which marks a sum whose values are increments since the previous push.
+/// OTLP's `AGGREGATION_TEMPORALITY_DELTA`, which marks a sum whose values are increments since the
+/// previous push.
 pub(super) const DELTA_TEMPORALITY: i32 = 1;
 
-/// Decodes a `PushTelemetry` payload. Returns the data points of the subscribed metrics, and how many of their points were dropped for
-/// exceeding a size or count limit.
+/// Decodes a `PushTelemetry` payload. Returns the data points of the subscribed metrics, and how
+/// many of their points were dropped for exceeding a size or count limit.
 pub(super) fn decode_points(
     push: &TelemetryPush<'_>,
     size_max: usize,
@@ -77,8 +82,8 @@ pub(super) fn decode_points(
     Ok((points, dropped_count))
 }
 
-/// Builds the key of a series. Returns `None` if there are too many attributes, or if a name or value is too long. Nothing is truncated,
-/// because truncation could give two series the same key.
+/// Builds the key of a series. Returns `None` if there are too many attributes, or if a name or
+/// value is too long. Nothing is truncated, because truncation could give two series the same key.
 fn series_id(name: &str, attributes: Vec<KeyValue>) -> Option<SeriesId> {
     if name.len() > NAME_OR_VALUE_BYTES_MAX || attributes.len() > ATTRIBUTE_COUNT_MAX {
         return None;

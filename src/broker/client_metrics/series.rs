@@ -1,8 +1,8 @@
-//! Stores the metric series that one client instance pushes. A series holds the last pushed value or, if the client pushes increments,
-//! their sum. Pure: it uses no I/O and no clock.
+//! Stores the metric series that one client instance pushes. A series holds the last pushed value
+//! or, if the client pushes increments, their sum. Pure: it uses no I/O and no clock.
 //!
-//! - The number of series and their total size are limited. The size of a series is an estimate of the bytes that the series takes in
-//!   memory or on the metrics page.
+//! - The number of series and their total size are limited. The size of a series is an estimate of
+//!   the bytes that the series takes in memory or on the metrics page.
 //! - Every value is finite.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::clients::PushedMetric;
 
-/// The maximum number of metric series per client instance. A Java consumer pushes about seven series per assigned partition.
+/// The maximum number of metric series per client instance. A Java consumer pushes about seven
+/// series per assigned partition.
 pub(super) const SERIES_COUNT_MAX: usize = 4_000;
 /// The estimated bytes of a series or a label, not counting its strings.
 const OVERHEAD_BYTES_PER_ENTRY: usize = 96;
@@ -45,7 +46,8 @@ pub(super) struct Point {
 struct Sample {
     value: f64,
     is_sum: bool,
-    /// The estimated size of this series in bytes, which counts towards the memory limits for client metrics.
+    /// The estimated size of this series in bytes, which counts towards the memory limits for
+    /// client metrics.
     size: usize,
 }
 
@@ -68,11 +70,12 @@ impl SeriesSet {
         self.samples.contains_key(id)
     }
 
-    /// Returns the client's metric series after applying `points`, and the number of points that did not fit into `room` bytes. The size of
-    /// each series includes `client_size` bytes for the strings that identify the client.
+    /// Returns the client's metric series after applying `points`, and the number of points that
+    /// did not fit into `room` bytes. The size of each series includes `client_size` bytes for the
+    /// strings that identify the client.
     ///
-    /// If an existing series has no point in `points`, a gauge is removed. A sum of deltas is kept if it fits, because a client may omit a
-    /// delta of 0.
+    /// If an existing series has no point in `points`, a gauge is removed. A sum of deltas is kept
+    /// if it fits, because a client may omit a delta of 0.
     pub(super) fn with_points_applied(
         &self,
         points: Vec<Point>,
@@ -92,7 +95,8 @@ impl SeriesSet {
                 is_sum: point.is_delta,
                 size: client_size + point.id.size_bytes(),
             };
-            // Skip values that are not finite, without counting them as dropped. Clients send NaN for an average over no samples.
+            // Skip values that are not finite, without counting them as dropped. Clients send NaN
+            // for an average over no samples.
             if sample.value.is_finite() && !next.try_insert(point.id, sample, room) {
                 dropped_count += 1;
             }
@@ -123,8 +127,8 @@ impl SeriesSet {
         metrics.collect()
     }
 
-    /// Inserts or updates a series. Returns `false` instead of inserting if the set would then have more than `SERIES_COUNT_MAX` series or
-    /// more than `room` bytes.
+    /// Inserts or updates a series. Returns `false` instead of inserting if the set would then have
+    /// more than `SERIES_COUNT_MAX` series or more than `room` bytes.
     fn try_insert(&mut self, id: SeriesId, sample: Sample, room: usize) -> bool {
         if !self.samples.contains_key(&id) {
             if self.samples.len() >= SERIES_COUNT_MAX || self.size + sample.size > room {

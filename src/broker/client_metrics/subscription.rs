@@ -1,7 +1,8 @@
-//! Combines the subscriptions that match a client into its *merged subscription*: which metrics it must push, and how often. Pure: it uses no I/O and no
-//! clock.
+//! Combines the subscriptions that match a client into its *merged subscription*: which metrics it
+//! must push, and how often. Pure: it uses no I/O and no clock.
 //!
-//! The merged subscription depends on no per-node state, so a client can usually switch nodes without sending `GetTelemetrySubscriptions` again.
+//! The merged subscription depends on no per-node state, so a client can usually switch nodes
+//! without sending `GetTelemetrySubscriptions` again.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -32,12 +33,13 @@ pub(crate) struct Client {
     pub(crate) software_version: String,
     pub(crate) address: String,
     pub(crate) port: String,
-    /// Shows whether the client's connection is still open. The strong count drops to 0 when the connection closes.
+    /// Shows whether the client's connection is still open. The strong count drops to 0 when the
+    /// connection closes.
     pub(crate) connection: Weak<()>,
 }
 
-/// Identifies a client by instance id and principal. Instance ids are not secret, so without the principal one user could overwrite another
-/// user's metrics.
+/// Identifies a client by instance id and principal. Instance ids are not secret, so without the
+/// principal one user could overwrite another user's metrics.
 pub(super) type InstanceKey = (String, Arc<str>);
 
 impl Client {
@@ -45,7 +47,8 @@ impl Client {
         (self.instance_id.clone(), self.principal.clone())
     }
 
-    /// The total length of the strings that identify the client. The strings are shown with each of the client's series.
+    /// The total length of the strings that identify the client. The strings are shown with each of
+    /// the client's series.
     pub(super) fn size_bytes(&self) -> usize {
         let id = self.id.as_deref().unwrap_or_default();
         let software = self.software_name.len() + self.software_version.len();
@@ -75,8 +78,9 @@ pub(crate) struct MergedSubscription {
 }
 
 impl MergedSubscription {
-    /// Combines the subscriptions that match `client`. The client must push the metrics of every matching subscription. The shortest of the
-    /// subscriptions' intervals applies, capped at the default interval.
+    /// Combines the subscriptions that match `client`. The client must push the metrics of every
+    /// matching subscription. The shortest of the subscriptions' intervals applies, capped at the
+    /// default interval.
     pub(super) fn new(subscriptions: &Subscriptions, client: &Client) -> Self {
         let mut metrics = BTreeSet::new();
         let mut interval_ms = INTERVAL_MS_DEFAULT;

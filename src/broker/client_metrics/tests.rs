@@ -1,4 +1,5 @@
-//! Tests client telemetry: request timing (on a simulated clock), memory limits, and payload decoding.
+//! Tests client telemetry: request timing (on a simulated clock), memory limits, and payload
+//! decoding.
 
 use ottla_metadata::ImageVersion;
 use ottla_storage::batch::{Compression, CompressionLevels};
@@ -279,7 +280,8 @@ fn a_full_cache_first_evicts_instances_without_series() {
 #[test]
 fn series_memory_is_limited_and_is_freed_on_expiry() {
     let mut world = TelemetryFixture::with_subscriptions(&[["*", "1000", ""]]);
-    // Each client instance has memory for two series with names this long. It pushes three, so the broker drops one.
+    // Each client instance has memory for two series with names this long. It pushes three, so the
+    // broker drops one.
     let size = instances::SERIES_BYTES_PER_INSTANCE_MAX / 2 - 1000;
     let points = || {
         ["a", "b", "c"]
@@ -294,7 +296,8 @@ fn series_memory_is_limited_and_is_freed_on_expiry() {
     assert_eq!(world.push_points("late", points()), 1);
 }
 
-/// Regression: one application filled the node's 32 MiB for client metrics, and the metrics of all other clients were dropped silently.
+/// Regression: one application filled the node's 32 MiB for client metrics, and the metrics of all
+/// other clients were dropped silently.
 #[test]
 fn a_client_that_fills_the_metrics_memory_is_named_in_the_reported_problem() {
     let mut world = TelemetryFixture::with_subscriptions(&[["*", "1000", ""]]);

@@ -1,26 +1,32 @@
-//! Decides whether other nodes have shown that this broker's metadata are out of date. Pure: it uses no I/O and no clock.
+//! Decides whether other nodes have shown that this broker's metadata are out of date. Pure: it
+//! uses no I/O and no clock.
 //!
-//! Only answers from other nodes count as evidence, so a broker that reaches no other node keeps serving (decision 0016).
+//! Only answers from other nodes count as evidence, so a broker that reaches no other node keeps
+//! serving (decision 0016).
 
 use std::time::Duration;
 
 use ottla_metadata::ImageVersion;
 use ottla_storage::time::MonoMillis;
 
-/// A broker's metadata count as stale once they have been stuck at one version, behind the controller's, for this long. At least
-/// `LAGGING_HEARTBEATS_UNTIL_STALE` heartbeat answers must also have shown the lag. A single answer proves little: after a quorum
-/// election, it can arrive before the new leader's Raft entries do.
+/// A broker's metadata count as stale once they have been stuck at one version, behind the
+/// controller's, for this long. At least `LAGGING_HEARTBEATS_UNTIL_STALE` heartbeat answers must
+/// also have shown the lag. A single answer proves little: after a quorum election, it can arrive
+/// before the new leader's Raft entries do.
 const STALE_AFTER: Duration = Duration::from_secs(4);
 const LAGGING_HEARTBEATS_UNTIL_STALE: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Staleness {
     applied: ImageVersion,
-    /// The newest metadata version in which this broker is fenced, according to the reports of other nodes.
+    /// The newest metadata version in which this broker is fenced, according to the reports of
+    /// other nodes.
     fenced_in: ImageVersion,
-    /// Whether calls from other nodes fail to reach this node, in which case metadata changes cannot reach it either.
+    /// Whether calls from other nodes fail to reach this node, in which case metadata changes
+    /// cannot reach it either.
     is_deaf: bool,
-    /// Set while this broker's metadata are behind the controller's, or cannot be updated. The values are:
+    /// Set while this broker's metadata are behind the controller's, or cannot be updated. The
+    /// values are:
     /// - the metadata version at which the broker is stuck;
     /// - when the first heartbeat response arrived while the broker was stuck there;
     /// - how many heartbeat responses have arrived while it was stuck there.
@@ -50,15 +56,17 @@ impl Staleness {
         self.is_deaf = is_deaf;
     }
 
-    /// Updates `is_stale` after a heartbeat. `own` is this broker's metadata version, and `controllers` is the controller's version.
+    /// Updates `is_stale` after a heartbeat. `own` is this broker's metadata version, and
+    /// `controllers` is the controller's version.
     pub(super) fn record_heartbeat_versions(
         &mut self,
         now: MonoMillis,
         own: ImageVersion,
         controllers: ImageVersion,
     ) {
-        // `fenced_in` is the metadata version in which another node has seen this broker fenced. Cap it at the controller's version,
-        // because a higher value can only have come from a node whose metadata have diverged.
+        // `fenced_in` is the metadata version in which another node has seen this broker fenced.
+        // Cap it at the controller's version, because a higher value can only have come from a node
+        // whose metadata have diverged.
         self.fenced_in = self.fenced_in.min(controllers);
         let is_behind = own < controllers;
         let before = self.stuck.filter(|(version, ..)| *version == own);
@@ -81,8 +89,9 @@ impl Staleness {
 mod tests {
     use super::*;
 
-    /// Whether the metadata are stale after each heartbeat. Each input holds the controller's metadata version, the broker's version,
-    /// and whether calls from other nodes fail to reach the broker.
+    /// Whether the metadata are stale after each heartbeat. Each input holds the controller's
+    /// metadata version, the broker's version, and whether calls from other nodes fail to reach the
+    /// broker.
     fn staleness_after_each_heartbeat<const N: usize>(answers: [(u64, u64, bool); N]) -> [bool; N] {
         let mut staleness = Staleness::default();
         let mut now = MonoMillis::ZERO;
@@ -130,8 +139,9 @@ mod tests {
         );
     }
 
-    /// Invariant N1: when another node tells a broker that it has been fenced, the broker must stop acting on its own copy of the metadata.
-    /// It may resume once it has applied the metadata version that contains the fencing.
+    /// Invariant N1: when another node tells a broker that it has been fenced, the broker must stop
+    /// acting on its own copy of the metadata. It may resume once it has applied the metadata
+    /// version that contains the fencing.
     #[test]
     fn a_reported_fencing_is_pending_until_its_version_is_applied() {
         let mut staleness = Staleness::default();

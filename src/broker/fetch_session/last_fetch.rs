@@ -1,7 +1,8 @@
 //! Caches a connection's last fetch, for clients that do not use fetch sessions.
 //!
-//! Such a client, for example librdkafka, lists all its partitions in every request. With the cache, the broker can still skip the
-//! partitions that have not changed. All connections share one memory limit, and a fetch that does not fit is served without the cache.
+//! Such a client, for example librdkafka, lists all its partitions in every request. With the
+//! cache, the broker can still skip the partitions that have not changed. All connections share one
+//! memory limit, and a fetch that does not fit is served without the cache.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ const TOTAL_BYTES_MAX: usize = 64 << 20;
 /// The memory limit for one connection's cached fetch request, enough for about 50 000 partitions.
 const CACHED_BYTES_PER_CONNECTION_MAX: usize = TOTAL_BYTES_MAX / 4;
 
-/// The node's remaining memory for caching each connection's last fetch request. One permit stands for one byte.
+/// The node's remaining memory for caching each connection's last fetch request. One permit stands
+/// for one byte.
 #[derive(Debug)]
 pub(crate) struct LastFetchCacheBudget(Arc<Semaphore>);
 
@@ -26,11 +28,13 @@ impl Default for LastFetchCacheBudget {
     }
 }
 
-/// Caches the partitions of a connection's last full fetch. The permit reserves the cache's memory in the [`LastFetchCacheBudget`].
+/// Caches the partitions of a connection's last full fetch. The permit reserves the cache's memory
+/// in the [`LastFetchCacheBudget`].
 #[derive(Debug, Default)]
 pub(crate) struct LastFetchCache(RefCell<Option<(Arc<Mutex<Session>>, OwnedSemaphorePermit)>>);
 
-/// A clone starts with an empty cache, because the cache's share of the memory budget cannot be duplicated.
+/// A clone starts with an empty cache, because the cache's share of the memory budget cannot be
+/// duplicated.
 impl Clone for LastFetchCache {
     fn clone(&self) -> Self {
         Self::default()
@@ -38,11 +42,12 @@ impl Clone for LastFetchCache {
 }
 
 impl LastFetchCache {
-    /// Starts a full fetch request, and reuses the partition state cached from the previous fetch. If that fetch is still using the state,
-    /// this one starts with an empty state.
+    /// Starts a full fetch request, and reuses the partition state cached from the previous fetch.
+    /// If that fetch is still using the state, this one starts with an empty state.
     pub(crate) fn start_full_fetch(&self, room: &LastFetchCacheBudget, ask: &SessionAsk) -> Visit {
         let mut last = self.0.borrow_mut();
-        // Discard the cache if it is over 4 times as large as this request needs, because `Partitions` does not shrink by itself.
+        // Discard the cache if it is over 4 times as large as this request needs, because
+        // `Partitions` does not shrink by itself.
         let fitting = (ask.partitions.len() * PARTITION_OVERHEAD_BYTES).saturating_mul(4);
         let unused = last.take().filter(|(session, share)| {
             Arc::strong_count(session) == 1 && share.num_permits() <= fitting
@@ -60,7 +65,8 @@ impl LastFetchCache {
         visit
     }
 
-    /// Empties the cache if it holds the partition state that the fetch `visit` uses. Called when a fetch session takes over that state.
+    /// Empties the cache if it holds the partition state that the fetch `visit` uses. Called when a
+    /// fetch session takes over that state.
     pub(crate) fn forget(&self, visit: &Visit) {
         let mut last = self.0.borrow_mut();
         last.take_if(|(session, _)| Arc::ptr_eq(session, &visit.session));

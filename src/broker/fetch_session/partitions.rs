@@ -1,16 +1,20 @@
-//! Tracks which of a reader's partitions a fetch has to read. A *reader* is a consumer or a follower.
+//! Tracks which of a reader's partitions a fetch has to read. A *reader* is a consumer or a
+//! follower.
 //!
-//! A fetch reads the *awake* partitions and skips the *resting* ones. A partition may rest only if reading it again would give the same
-//! result, which requires two things:
+//! A fetch reads the *awake* partitions and skips the *resting* ones. A partition may rest only if
+//! reading it again would give the same result, which requires two things:
 //!
 //! - The reader has all records that it may read, and there is no error to report.
-//! - The session has watched the replica for changes since before the last fetch began, and has seen no change. With an unchanged replica,
-//!   processing a follower's fetch offset again would have no effect either.
+//! - The session has watched the replica for changes since before the last fetch began, and has
+//!   seen no change. With an unchanged replica, processing a follower's fetch offset again would
+//!   have no effect either.
 //!
-//! A partition wakes when its replica changes, when the reader changes its fetch parameters, or when the [`Viewpoint`] changes. A change of
-//! the partition's metadata counts as a change of the replica.
+//! A partition wakes when its replica changes, when the reader changes its fetch parameters, or
+//! when the [`Viewpoint`] changes. A change of the partition's metadata counts as a change of the
+//! replica.
 //!
-//! Only a response puts a partition to rest, so no change is lost if a fetch is dropped or superseded.
+//! Only a response puts a partition to rest, so no change is lost if a fetch is dropped or
+//! superseded.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -25,19 +29,21 @@ use ottla_replica::{Replica, Watching};
 use super::{PARTITION_OVERHEAD_BYTES, PartitionAnswer, PartitionAsk, PartitionKey};
 use crate::handler::fetch::Follower;
 
-/// A fetch session queues at most this many change notifications, plus `CHANGE_QUEUE_CAPACITY_PER_PARTITION` for each partition.
-/// If the queue overflows, the replicas stop notifying the session, until its next fetch subscribes to them again. This limits the
-/// cost of a client that has stopped fetching.
+/// A fetch session queues at most this many change notifications, plus
+/// `CHANGE_QUEUE_CAPACITY_PER_PARTITION` for each partition. If the queue overflows, the replicas
+/// stop notifying the session, until its next fetch subscribes to them again. This limits the cost
+/// of a client that has stopped fetching.
 const CHANGE_QUEUE_BASE_CAPACITY: usize = 256;
 const CHANGE_QUEUE_CAPACITY_PER_PARTITION: usize = 16;
 
-/// What a partition's fetch result depends on besides the replica, such as who is fetching and at which isolation level. If any of this
-/// changes, all partitions of the session are read again.
+/// What a partition's fetch result depends on besides the replica, such as who is fetching and at
+/// which isolation level. If any of this changes, all partitions of the session are read again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Viewpoint {
     /// A metadata version that changes whenever the brokers' registrations or the ACLs change.
     pub rules: ImageVersion,
-    /// The follower that sends the fetch. `None` unless the client is a follower and is authorized to replicate.
+    /// The follower that sends the fetch. `None` unless the client is a follower and is authorized
+    /// to replicate.
     pub follower: Option<Follower>,
     /// Whether the client claims to be a follower without being authorized.
     pub is_refused: bool,
@@ -47,11 +53,13 @@ pub struct Viewpoint {
     pub reads_anywhere: bool,
     /// The consumer's rack, or an empty string.
     pub rack: String,
-    /// The listener and the client's address. They can change, because a session may continue over another connection.
+    /// The listener and the client's address. They can change, because a session may continue over
+    /// another connection.
     pub origin: Option<(Arc<str>, IpAddr)>,
 }
 
-/// A partition's index in `Partitions`. It stays the same until the partition is removed from the session.
+/// A partition's index in `Partitions`. It stays the same until the partition is removed from the
+/// session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place(usize);
 
@@ -78,14 +86,16 @@ impl Offsets {
 enum ReadState {
     /// Fetches skip the partition until it changes.
     Resting,
-    /// The current fetch reads the partition. If the client is caught up and gets no records or error, later fetches may skip the
-    /// partition.
+    /// The current fetch reads the partition. If the client is caught up and gets no records or
+    /// error, later fetches may skip the partition.
     Awake,
-    /// The partition has changed since the current fetch began, so the next fetch must read it again.
+    /// The partition has changed since the current fetch began, so the next fetch must read it
+    /// again.
     Changed,
-    /// Fetches skip the partition, because a follower that pipelines its fetches has got an error or a diverging epoch for it.
-    /// Without this state, each of the follower's queued fetches would return at once with the same result. The state ends when the
-    /// follower sends a new `stream_id` or a full fetch request.
+    /// Fetches skip the partition, because a follower that pipelines its fetches has got an error
+    /// or a diverging epoch for it. Without this state, each of the follower's queued fetches would
+    /// return at once with the same result. The state ends when the follower sends a new
+    /// `stream_id` or a full fetch request.
     Suspended,
 }
 
@@ -97,15 +107,15 @@ struct PartitionEntry {
     /// The partition's position in the serving order. Lower values are served first.
     turn: u64,
     state: ReadState,
-    /// The partition that followed this one in the last full request. The next request probably has the same order, so trying this
-    /// partition first saves most hash lookups.
+    /// The partition that followed this one in the last full request. The next request probably has
+    /// the same order, so trying this partition first saves most hash lookups.
     successor: Place,
     watched: Option<(Arc<Replica>, Watching)>,
 }
 
 impl PartitionEntry {
-    /// If fetches are skipping the partition after an error or a diverging epoch (`Suspended`), lets them read it again once it changes.
-    /// Returns whether the partition was suspended.
+    /// If fetches are skipping the partition after an error or a diverging epoch (`Suspended`),
+    /// lets them read it again once it changes. Returns whether the partition was suspended.
     fn resume_if_suspended(&mut self) -> bool {
         let was_suspended = self.state == ReadState::Suspended;
         if was_suspended {
@@ -115,13 +125,15 @@ impl PartitionEntry {
     }
 }
 
-/// The partitions that one consumer or follower fetches, with the state that lets a fetch skip unchanged partitions.
+/// The partitions that one consumer or follower fetches, with the state that lets a fetch skip
+/// unchanged partitions.
 #[derive(Debug)]
 pub struct Partitions {
     entries: Vec<Option<PartitionEntry>>,
     places: HashMap<PartitionKey, Place>,
     free: Vec<Place>,
-    /// The partitions that a fetch must read. Until it is pruned, the list may also contain duplicates, and idle or removed partitions.
+    /// The partitions that a fetch must read. Until it is pruned, the list may also contain
+    /// duplicates, and idle or removed partitions.
     awake: Vec<Place>,
     /// The partitions of the last full request, in its order.
     last_full_request: Vec<Place>,
@@ -155,7 +167,8 @@ impl Partitions {
         self.places.len()
     }
 
-    /// The approximate memory use of the partitions, in bytes, including the empty slots that removed partitions have left.
+    /// The approximate memory use of the partitions, in bytes, including the empty slots that
+    /// removed partitions have left.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.entries.len() * PARTITION_OVERHEAD_BYTES + self.topic_name_bytes
     }
@@ -172,11 +185,12 @@ impl Partitions {
         count.saturating_sub(self.free.len()) * PARTITION_OVERHEAD_BYTES + names
     }
 
-    /// Adds or updates a partition from an incremental request. The response will include the partition even if nothing has changed,
-    /// because the client may have discarded the previous result.
+    /// Adds or updates a partition from an incremental request. The response will include the
+    /// partition even if nothing has changed, because the client may have discarded the previous
+    /// result.
     ///
-    /// That does not apply to a follower that pipelines its fetches and sends the same `stream_id` as before. Its request merely
-    /// acknowledges the records that it has received.
+    /// That does not apply to a follower that pipelines its fetches and sends the same `stream_id`
+    /// as before. Its request merely acknowledges the records that it has received.
     pub(super) fn add_or_update(&mut self, key: &PartitionKey, ask: PartitionAsk) {
         let place = self.find_or_add_partition(key, ask);
         if let Some(entry) = self.entry(place) {
@@ -201,8 +215,9 @@ impl Partitions {
         }
     }
 
-    /// Replaces the session's partitions with those of a full fetch request. If fetches have been skipping a partition because it is idle,
-    /// they keep skipping it, unless the request changes its fetch parameters.
+    /// Replaces the session's partitions with those of a full fetch request. If fetches have been
+    /// skipping a partition because it is idle, they keep skipping it, unless the request changes
+    /// its fetch parameters.
     pub(super) fn replace_all(&mut self, asks: &[(PartitionKey, PartitionAsk)]) {
         let first_turn = self.next_turn;
         self.last_full_request.clear();
@@ -224,8 +239,8 @@ impl Partitions {
             };
             let was_suspended = entry.resume_if_suspended();
             let is_other = std::mem::replace(&mut entry.ask, *ask) != *ask || was_suspended;
-            // As in Kafka, if the request lists a partition twice, the first entry decides its place in the order, and the last entry
-            // decides its fetch parameters.
+            // As in Kafka, if the request lists a partition twice, the first entry decides its
+            // place in the order, and the last entry decides its fetch parameters.
             if is_new || entry.turn < first_turn {
                 entry.turn = turn;
                 self.last_full_request.push(place);
@@ -270,10 +285,12 @@ impl Partitions {
         place
     }
 
-    /// Begins a fetch by collecting the replicas' change notifications. Load the metadata for [`Partitions::find`] after this call, so that
-    /// the metadata are at least as new as the notifications.
+    /// Begins a fetch by collecting the replicas' change notifications. Load the metadata for
+    /// [`Partitions::find`] after this call, so that the metadata are at least as new as the
+    /// notifications.
     pub fn begin(&mut self) {
-        // Wake an earlier fetch that is still waiting, because it would miss the changes that this fetch collects.
+        // Wake an earlier fetch that is still waiting, because it would miss the changes that this
+        // fetch collects.
         self.wake_waiting_fetch();
         self.started_fetch_count += 1;
         self.gather();
@@ -286,13 +303,15 @@ impl Partitions {
         }
     }
 
-    /// How many fetches have begun on these partitions. Once another fetch begins, what `find` returned to an earlier fetch is out of date.
+    /// How many fetches have begun on these partitions. Once another fetch begins, what `find`
+    /// returned to an earlier fetch is out of date.
     pub(crate) fn started_fetch_count(&self) -> u64 {
         self.started_fetch_count
     }
 
-    /// Takes the queued change notifications from the replicas, and marks those partitions to be read by the fetch. Returns `true` if
-    /// there may now be more partitions to read. The caller must then call [`Partitions::find`] again.
+    /// Takes the queued change notifications from the replicas, and marks those partitions to be
+    /// read by the fetch. Returns `true` if there may now be more partitions to read. The caller
+    /// must then call [`Partitions::find`] again.
     pub fn gather(&mut self) -> bool {
         let before = self.awake.len();
         let Ok(changed) = self.news.take(self.change_queue_capacity()) else {
@@ -305,11 +324,12 @@ impl Partitions {
         self.awake.len() > before
     }
 
-    /// Calls the closure `find` for each partition that the fetch must read, in the order in which they are served, and returns the
-    /// results.
+    /// Calls the closure `find` for each partition that the fetch must read, in the order in which
+    /// they are served, and returns the results.
     ///
-    /// Also subscribes the session to the changes of each partition's replica, which the closure `replica` extracts from the result. The
-    /// caller must read the replicas' state only after this call. Otherwise it could miss a change that happens before the subscription.
+    /// Also subscribes the session to the changes of each partition's replica, which the closure
+    /// `replica` extracts from the result. The caller must read the replicas' state only after this
+    /// call. Otherwise it could miss a change that happens before the subscription.
     pub fn find<T>(
         &mut self,
         viewpoint: &Viewpoint,
@@ -332,8 +352,9 @@ impl Partitions {
             let now = replica(&target);
             let before = entry.watched.as_ref();
             if now.map(Arc::as_ptr) != before.map(|(before, _)| Arc::as_ptr(before)) {
-                // The session starts watching this replica only now, so it may have missed a change since the caller loaded the metadata.
-                // To be safe, make the next fetch read the partition too.
+                // The session starts watching this replica only now, so it may have missed a change
+                // since the caller loaded the metadata. To be safe, make the next fetch read the
+                // partition too.
                 entry.state = ReadState::Changed;
                 entry.watched = now.map(|replica| {
                     let subscriber = Subscriber::new(self.news.clone(), *place, weigh);
@@ -345,8 +366,9 @@ impl Partitions {
         found
     }
 
-    /// Returns `Ready` once the partitions have `bytes` of new readable records, or have changed in another way that needs a response.
-    /// Only changes since the last call of `gather` are considered.
+    /// Returns `Ready` once the partitions have `bytes` of new readable records, or have changed in
+    /// another way that needs a response. Only changes since the last call of `gather` are
+    /// considered.
     pub fn poll_news(&self, bytes: u64, waker: &Waker) -> Poll<()> {
         self.news.poll_weight(bytes.max(1), waker)
     }
@@ -355,7 +377,8 @@ impl Partitions {
         self.news.interrupt();
     }
 
-    /// Records the result that the client gets for a partition. Returns whether an incremental response must include the partition.
+    /// Records the result that the client gets for a partition. Returns whether an incremental
+    /// response must include the partition.
     pub fn learn(&mut self, place: Place, answer: &PartitionAnswer) -> bool {
         let turn = self.next_turn;
         self.next_turn += 1;
@@ -366,8 +389,9 @@ impl Partitions {
         let has_moved = before.high_watermark != answer.offsets.high_watermark
             || before.log_start_offset != answer.offsets.log_start_offset;
         if answer.has_error {
-            // Forget which offsets were last sent. Once the error clears, the next response then includes the partition, even if its high
-            // watermark and log start offset have not changed.
+            // Forget which offsets were last sent. Once the error clears, the next response then
+            // includes the partition, even if its high watermark and log start offset have not
+            // changed.
             entry.last_sent = Offsets::NONE;
         }
         if answer.has_records {
@@ -384,7 +408,8 @@ impl Partitions {
         has_more_to_tell || has_moved
     }
 
-    /// The partitions of the last full request, in the request's order, each with the offsets last sent to the client.
+    /// The partitions of the last full request, in the request's order, each with the offsets last
+    /// sent to the client.
     pub(crate) fn partitions_of_last_full_request(
         &self,
     ) -> impl Iterator<Item = (Place, &PartitionKey, Offsets)> {
@@ -431,8 +456,9 @@ impl Partitions {
         if self.viewpoint == *viewpoint {
             return;
         }
-        // Followers and consumers watch the replicas for different kinds of changes. So if the client has switched between these roles,
-        // the watches must be set up again. Otherwise it is enough to read every partition again.
+        // Followers and consumers watch the replicas for different kinds of changes. So if the
+        // client has switched between these roles, the watches must be set up again. Otherwise it
+        // is enough to read every partition again.
         if self.viewpoint.follower.is_some() == viewpoint.follower.is_some() {
             self.mark_all_changed();
         } else {
@@ -441,8 +467,9 @@ impl Partitions {
         self.viewpoint = viewpoint.clone();
     }
 
-    /// Cleans up `awake`, the list of partitions that a fetch must read. Removes duplicates and partitions that no longer need to be read,
-    /// and sorts the rest into the order in which they are served.
+    /// Cleans up `awake`, the list of partitions that a fetch must read. Removes duplicates and
+    /// partitions that no longer need to be read, and sorts the rest into the order in which they
+    /// are served.
     pub(super) fn tidy_awake_list(&mut self) {
         let entries = &self.entries;
         let turn = |place: &Place| {

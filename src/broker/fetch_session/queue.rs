@@ -1,29 +1,33 @@
-//! The queue of one session's pending fetches, and the flow-control window that limits their responses (decision 0013). Pure: it uses no
-//! I/O and no clock.
+//! The queue of one session's pending fetches, and the flow-control window that limits their
+//! responses (decision 0013). Pure: it uses no I/O and no clock.
 //!
-//! A follower can keep several fetches pending by sending a flow-control window ([`Grant`]) with each. They are answered in arrival order,
-//! and each response continues where the previous one ended. A fetch without a window, such as a consumer's, supersedes all earlier
-//! fetches of its session.
+//! A follower can keep several fetches pending by sending a flow-control window ([`Grant`]) with
+//! each. They are answered in arrival order, and each response continues where the previous one
+//! ended. A fetch without a window, such as a consumer's, supersedes all earlier fetches of its
+//! session.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Poll, Waker};
 
 use ottla_replica::grant::Grant;
 
-/// With each fetch, a follower reports how many of its earlier fetches are still unanswered. The leader caps that number at this value,
-/// because it keeps an entry in `FetchQueue::unconfirmed` for up to that many fetches.
+/// With each fetch, a follower reports how many of its earlier fetches are still unanswered. The
+/// leader caps that number at this value, because it keeps an entry in `FetchQueue::unconfirmed`
+/// for up to that many fetches.
 const IN_FLIGHT_MAX: u64 = 128;
 
 /// The queue of pending fetches, which are numbered in arrival order.
 #[derive(Debug, Default)]
 pub(super) struct FetchQueue {
-    /// The sequence number of the oldest fetch that may still be answered. Fetches with lower numbers are answered or superseded.
+    /// The sequence number of the oldest fetch that may still be answered. Fetches with lower
+    /// numbers are answered or superseded.
     front: u64,
     latest: u64,
-    /// The flow-control window from the follower's latest fetch, if it had one. It limits how much the leader may send without an
-    /// acknowledgement.
+    /// The flow-control window from the follower's latest fetch, if it had one. It limits how much
+    /// the leader may send without an acknowledgement.
     grant: Option<Grant>,
-    /// The responses whose receipt the follower has not confirmed yet, as (fetch number, bytes of records).
+    /// The responses whose receipt the follower has not confirmed yet, as (fetch number, bytes of
+    /// records).
     unconfirmed: VecDeque<(u64, u64)>,
     waiting: BTreeMap<u64, Waker>,
 }
@@ -33,8 +37,9 @@ impl FetchQueue {
         self.latest
     }
 
-    /// Adds a fetch to the queue, and returns its sequence number. `grant` is the flow-control window that came with the fetch, if any.
-    /// Unless both this fetch and the previous one have a window, this fetch supersedes all earlier ones.
+    /// Adds a fetch to the queue, and returns its sequence number. `grant` is the flow-control
+    /// window that came with the fetch, if any. Unless both this fetch and the previous one have a
+    /// window, this fetch supersedes all earlier ones.
     pub(super) fn enqueue(&mut self, grant: Option<Grant>) -> u64 {
         self.latest += 1;
         if self.grant.and(grant).is_none() {
@@ -53,8 +58,8 @@ impl FetchQueue {
         number >= self.front
     }
 
-    /// Whether fetch `number` may read now. It must be first in the queue, and the bytes that were sent to the follower but not yet
-    /// confirmed as received must be below the follower's limit.
+    /// Whether fetch `number` may read now. It must be first in the queue, and the bytes that were
+    /// sent to the follower but not yet confirmed as received must be below the follower's limit.
     pub(super) fn may_read_now(&self, number: u64) -> bool {
         let bytes: u64 = self.unconfirmed.iter().map(|(_, bytes)| bytes).sum();
         number == self.front
@@ -63,7 +68,8 @@ impl FetchQueue {
                 .is_none_or(|it| bytes < u64::from(it.bytes.max(1)))
     }
 
-    /// Resolves to `true` when this fetch may read, or to `false` if it was superseded or its session was closed before its turn.
+    /// Resolves to `true` when this fetch may read, or to `false` if it was superseded or its
+    /// session was closed before its turn.
     pub(super) fn poll_may_read(
         &mut self,
         number: u64,
@@ -84,9 +90,9 @@ impl FetchQueue {
             .is_some_and(|it| self.front + u64::from(it.fetch_count) <= self.latest)
     }
 
-    /// Records that the first fetch in the queue was answered with `bytes` of records, and wakes the next fetch.
-    /// Does nothing if the latest fetch carried no flow-control window (`grant`). Such a fetch supersedes the earlier fetches instead of
-    /// waiting behind them.
+    /// Records that the first fetch in the queue was answered with `bytes` of records, and wakes
+    /// the next fetch. Does nothing if the latest fetch carried no flow-control window (`grant`).
+    /// Such a fetch supersedes the earlier fetches instead of waiting behind them.
     pub(super) fn mark_oldest_fetch_answered(&mut self, bytes: u64) {
         if self.grant.is_some() {
             self.unconfirmed.push_back((self.front, bytes));

@@ -1,4 +1,5 @@
-//! Tests of fetch sessions (KIP-227): epochs, topic ids, the contents of incremental responses, and eviction.
+//! Tests of fetch sessions (KIP-227): epochs, topic ids, the contents of incremental responses, and
+//! eviction.
 
 use std::task::Waker;
 
@@ -112,8 +113,8 @@ fn expect_incremental(result: Result<Admission, SessionError>) -> Visit {
     }
 }
 
-/// Returns (place in the session, partition index, fetch offset) for each partition that a fetch would read. No partition is skipped as
-/// idle, because these tests never call `Partitions::begin`.
+/// Returns (place in the session, partition index, fetch offset) for each partition that a fetch
+/// would read. No partition is skipped as idle, because these tests never call `Partitions::begin`.
 fn partitions_to_read(visit: &Visit) -> Vec<(Place, i32, i64)> {
     let find =
         |place, key: &PartitionKey, ask: &PartitionAsk| (place, key.partition, ask.fetch_offset);
@@ -130,7 +131,8 @@ fn serving_order(visit: &Visit) -> Vec<i32> {
         .collect()
 }
 
-/// Stores `answer` in the fetch session as the result of reading `partition`. Returns whether the fetch response includes the partition.
+/// Stores `answer` in the fetch session as the result of reading `partition`. Returns whether the
+/// fetch response includes the partition.
 fn store_answer(visit: &Visit, partition: i32, answer: &PartitionAnswer) -> bool {
     let found = partitions_to_read(visit)
         .into_iter()
@@ -196,7 +198,8 @@ fn a_full_request_closes_the_session_that_it_names() {
     }
 }
 
-/// With access to a session, another principal could learn the session's topics, advance its epoch, or close it.
+/// With access to a session, another principal could learn the session's topics, advance its epoch,
+/// or close it.
 #[test]
 fn a_session_does_not_exist_for_another_principal() {
     let (mut cache, id) = cache_with_session(&[0]);
@@ -212,8 +215,8 @@ fn a_session_does_not_exist_for_another_principal() {
     expect_incremental(cache.admit(at_second(1), &session_request(id, 1, &[])));
 }
 
-/// A session that uses topic ids must not switch to names. Otherwise it could go on fetching from a topic that has been deleted and
-/// recreated under the same name (KIP-516).
+/// A session that uses topic ids must not switch to names. Otherwise it could go on fetching from a
+/// topic that has been deleted and recreated under the same name (KIP-516).
 #[test]
 fn a_session_with_topic_ids_refuses_topic_names() {
     let (mut cache, id) = cache_with_session(&[0]);
@@ -291,8 +294,8 @@ fn a_response_includes_only_changed_partitions() {
     assert!(!store_answer(&session, 0, &started));
 }
 
-/// A follower discards a response that arrives while its log is busy, and lists the partition again in its next request. The leader must
-/// then resend the high watermark, even if it is unchanged.
+/// A follower discards a response that arrives while its log is busy, and lists the partition again
+/// in its next request. The leader must then resend the high watermark, even if it is unchanged.
 #[test]
 fn a_response_includes_a_requested_partition_even_if_unchanged() {
     let (mut cache, id) = cache_with_session(&[0, 1]);
@@ -350,8 +353,9 @@ impl std::task::Wake for WakeCounter {
     }
 }
 
-/// Regression: a client could use unbounded memory by piling up waiting fetches, each of which holds all partitions of its session. A
-/// waiting fetch must therefore end when the session gets another fetch or is closed.
+/// Regression: a client could use unbounded memory by piling up waiting fetches, each of which
+/// holds all partitions of its session. A waiting fetch must therefore end when the session gets
+/// another fetch or is closed.
 #[test]
 fn a_waiting_fetch_is_woken_when_its_session_gets_another_fetch_or_is_closed() {
     let woken = Arc::new(WakeCounter::default());
@@ -466,7 +470,8 @@ fn small_cache(session: usize, cache: usize) -> SessionCache {
     })
 }
 
-/// Regression: only the number of sessions was limited. One client could exhaust the memory with huge sessions of nonexistent partitions.
+/// Regression: only the number of sessions was limited. One client could exhaust the memory with
+/// huge sessions of nonexistent partitions.
 #[test]
 fn a_session_that_would_be_too_large_is_not_created() {
     let mut cache = small_cache(2, 9);
@@ -581,7 +586,8 @@ fn all_sessions_share_one_memory_limit() {
     assert!(after_two_minutes > 0, "an idle one yields");
 }
 
-/// Regression: removing partitions from a fetch session did not free their memory, but the cache counted that memory as freed.
+/// Regression: removing partitions from a fetch session did not free their memory, but the cache
+/// counted that memory as freed.
 #[test]
 fn forgetting_partitions_does_not_lower_a_sessions_counted_memory() {
     let mut cache = small_cache(9, 4);
@@ -614,7 +620,8 @@ fn the_memory_limits_grow_with_the_brokers_replica_count() {
 }
 
 proptest! {
-    /// After any sequence of requests, the cache is within its limits, and its recorded size is correct.
+    /// After any sequence of requests, the cache is within its limits, and its recorded size is
+    /// correct.
     #[test]
     fn the_cache_keeps_its_limits_and_a_correct_size_after_any_requests(
         steps in prop::collection::vec(
@@ -653,7 +660,8 @@ proptest! {
     }
 }
 
-/// Creates sessions for the client `holder` until the cache refuses, and returns the number of sessions created.
+/// Creates sessions for the client `holder` until the cache refuses, and returns the number of
+/// sessions created.
 fn create_sessions_until_refused(
     cache: &mut SessionCache,
     holder: &Holder,
@@ -672,7 +680,8 @@ fn create_sessions_until_refused(
     (0..1000).take_while(create).count()
 }
 
-/// Consumers read correctly without a session, but `ottla doctor` failed once there were more of them than slots.
+/// Consumers read correctly without a session, but `ottla doctor` failed once there were more of
+/// them than slots.
 #[test]
 fn a_full_session_cache_is_no_problem() {
     let ledger = Arc::<ottla_telemetry::holdings::Holdings>::default();

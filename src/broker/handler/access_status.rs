@@ -1,5 +1,6 @@
-//! Builds an ottla-specific `DescribeConfigs` resource with the status of a node's access control. The resource lists the requests that
-//! were denied, or that would be denied if the ACLs were enforced.
+//! Builds an ottla-specific `DescribeConfigs` resource with the status of a node's access control.
+//! The resource lists the requests that were denied, or that would be denied if the ACLs were
+//! enforced.
 
 use ottla_config::ConfigSource;
 use ottla_config::describe::ConfigEntry;

@@ -1,4 +1,5 @@
-//! Reports traffic rates and consumer lag as an ottla-specific `DescribeConfigs` resource. Each row is one config entry with a JSON value.
+//! Reports traffic rates and consumer lag as an ottla-specific `DescribeConfigs` resource. Each row
+//! is one config entry with a JSON value.
 //!
 //! Topics and groups that the caller may not describe are left out.
 
@@ -17,17 +18,20 @@ use crate::activity::GroupSample;
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 
-/// Each row of statistics is sent as a config entry with a JSON value. This is the maximum size of that value: the Kafka protocol's
-/// maximum string length. A group id alone can be this long, so the id is sent as the entry's name and is left out of the JSON.
+/// Each row of statistics is sent as a config entry with a JSON value. This is the maximum size of
+/// that value: the Kafka protocol's maximum string length. A group id alone can be this long, so
+/// the id is sent as the entry's name and is left out of the JSON.
 const ROW_BYTES_MAX: usize = i16::MAX as usize;
 
 const METRICS_PER_ROW_MAX: usize = 16;
-/// A group's worst partition is the one with the oldest unread record. Ages that differ by at most this much are treated as equal,
-/// because the partitions' leaders measure them at slightly different times.
+/// A group's worst partition is the one with the oldest unread record. Ages that differ by at most
+/// this much are treated as equal, because the partitions' leaders measure them at slightly
+/// different times.
 const TIME_LAG_TIE_THRESHOLD_MS: u64 = 1000;
 
-/// Returns the statistics that `section` names, such as those of topics, groups or clients. Each topic, group or client id becomes one
-/// config entry with that name. Unless `names` is empty, only the topics or groups in it are included.
+/// Returns the statistics that `section` names, such as those of topics, groups or clients. Each
+/// topic, group or client id becomes one config entry with that name. Unless `names` is empty, only
+/// the topics or groups in it are included.
 pub(super) async fn statistics_as_config_entries(
     cx: &Context,
     section: &str,
@@ -119,7 +123,8 @@ pub(super) async fn statistics_as_config_entries(
         }
         Section::ClientMetrics => {
             for mut client in cx.broker.client_metrics.snapshot() {
-                // Split the client's metrics over several rows, because a single row could exceed `ROW_BYTES_MAX`.
+                // Split the client's metrics over several rows, because a single row could exceed
+                // `ROW_BYTES_MAX`.
                 for some in std::mem::take(&mut client.metrics).chunks(METRICS_PER_ROW_MAX) {
                     client.metrics = some.to_vec();
                     entries.push_if_fits(&client.client_id, &client);
@@ -130,8 +135,10 @@ pub(super) async fn statistics_as_config_entries(
     Ok(entries.0)
 }
 
-/// Returns a warning if groups may be missing from the statistics that [`statistics_as_config_entries`] returns for `section`, for example
-/// because a partition of `__consumer_offsets` has no leader. The client may not be allowed to describe that topic and check for itself.
+/// Returns a warning if groups may be missing from the statistics that
+/// [`statistics_as_config_entries`] returns for `section`, for example because a partition of
+/// `__consumer_offsets` has no leader. The client may not be allowed to describe that topic and
+/// check for itself.
 pub(super) fn incomplete_group_list_warning(cx: &Context, section: &str) -> Option<String> {
     Section::named(section).filter(|it| matches!(it, Section::Groups | Section::Lag))?;
     let image = cx.broker.metadata.image();
@@ -208,8 +215,9 @@ fn lag_row_without_group_id(row: &LagRow) -> LagRow {
     }
 }
 
-/// Summarizes a group's lag over `seen`, the partitions that the caller may describe. The consumption rate and the history are totals for
-/// the whole group, so they are left out if any partition is hidden from the caller.
+/// Summarizes a group's lag over `seen`, the partitions that the caller may describe. The
+/// consumption rate and the history are totals for the whole group, so they are left out if any
+/// partition is hidden from the caller.
 fn summarize_group_lag(
     image: &MetadataImage,
     sample: &GroupSample,
@@ -219,7 +227,8 @@ fn summarize_group_lag(
     let (group, all) = sample;
     let is_whole = seen.len() == all.len();
     let lag: Option<Vec<u64>> = seen.iter().map(|row| row.lag).collect();
-    // Partitions of a deleted topic have no lag to measure, so they do not count towards `unknown_partitions`.
+    // Partitions of a deleted topic have no lag to measure, so they do not count towards
+    // `unknown_partitions`.
     let is_unknown =
         |row: &LagRow| row.lag.is_none() && image.topics().by_name(&row.topic).is_some();
     let behind = seen.iter().filter(|row| row.lag > Some(0));

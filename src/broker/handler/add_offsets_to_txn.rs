@@ -32,8 +32,8 @@ async fn add_offsets_partition_to_txn(
 ) -> Result<(), ErrorCode> {
     transaction::check_access(cx, Operation::Write, &request.transactional_id)?;
     group::check_access(cx, Operation::Read, &request.group_id)?;
-    // Create `__consumer_offsets` if it is missing. `FindCoordinator` normally does that, but a producer looks for the group's coordinator
-    // only after this request.
+    // Create `__consumer_offsets` if it is missing. `FindCoordinator` normally does that, but a
+    // producer looks for the group's coordinator only after this request.
     coordinator_topic::ensure_offsets_topic(cx).await;
     let partition = group::offsets_topic_partition(cx, &request.group_id)
         .ok_or(ErrorCode::CoordinatorLoadInProgress)?;

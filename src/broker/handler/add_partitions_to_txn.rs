@@ -1,7 +1,7 @@
 //! `AddPartitionsToTxn`: adds partitions to a transaction. Either all of them are added, or none.
 //!
-//! Producers send versions up to 3. Brokers send version 4 and later on behalf of their producers, either to add the partitions or only to
-//! verify that the producer has added them.
+//! Producers send versions up to 3. Brokers send version 4 and later on behalf of their producers,
+//! either to add the partitions or only to verify that the producer has added them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,8 @@ use crate::context::Context;
 use crate::partitions::{TopicNameOrId, find_partition, find_topic};
 use crate::transactions;
 
-/// The first `AddPartitionsToTxn` version that is for requests between brokers. Producers send the earlier versions.
+/// The first `AddPartitionsToTxn` version that is for requests between brokers. Producers send the
+/// earlier versions.
 pub(crate) const FIRST_INTER_BROKER_VERSION: i16 = 4;
 
 pub(crate) async fn handle<'r>(
@@ -127,7 +128,8 @@ async fn add_or_verify_partitions(
     }
 }
 
-/// Returns the requested partitions if all of them exist and are authorized. Otherwise returns the refused partitions with their errors.
+/// Returns the requested partitions if all of them exist and are authorized. Otherwise returns the
+/// refused partitions with their errors.
 fn authorized_partitions(
     cx: &Context,
     asked: &AddPartitionsToTxnTransaction<'_>,

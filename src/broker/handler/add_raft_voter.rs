@@ -27,8 +27,9 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Validates the request, and converts it into a command to add the voter. As in Kafka, the request must name an endpoint for the quorum's
-/// listener. The endpoint's address is unused: the new voter is already an observer, so the leader knows its address.
+/// Validates the request, and converts it into a command to add the voter. As in Kafka, the request
+/// must name an endpoint for the quorum's listener. The endpoint's address is unused: the new voter
+/// is already an observer, so the leader knows its address.
 fn parse_add_voter_request(
     cx: &Context,
     request: &AddRaftVoterRequest<'_>,

@@ -1,5 +1,6 @@
-//! `AlterClientQuotas`: sets and removes quotas. Each entry of the request changes one entity, such as a user, and is refused as a whole
-//! if one of its changes is invalid. The valid entries go to the controller in one command.
+//! `AlterClientQuotas`: sets and removes quotas. Each entry of the request changes one entity, such
+//! as a user, and is refused as a whole if one of its changes is invalid. The valid entries go to
+//! the controller in one command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -35,8 +36,9 @@ pub(crate) async fn handle<'r>(
         validate_only: request.validate_only,
     };
     let altered = alter_quotas(cx, command).await;
-    // The response lists each entity once, with the result of its last entry in the request. A second entry for the same entity is
-    // invalid, so a repeated entity gets an error even if its first entry was applied.
+    // The response lists each entity once, with the result of its last entry in the request. A
+    // second entry for the same entity is invalid, so a repeated entity gets an error even if its
+    // first entry was applied.
     let mut answered = BTreeSet::new();
     let mut entries = Vec::new();
     for (entry, checked) in request.entries.into_iter().zip(checked).rev() {
@@ -74,7 +76,8 @@ async fn alter_quotas(cx: &Context, command: AlterQuotas) -> Result<(), Failure>
     Ok(())
 }
 
-/// Validates the changes to one entity. `named` collects the entities seen so far in the request, to detect duplicates.
+/// Validates the changes to one entity. `named` collects the entities seen so far in the request,
+/// to detect duplicates.
 fn parse_changes(
     entry: &RequestedEntryData<'_>,
     named: &mut BTreeSet<QuotaEntity>,

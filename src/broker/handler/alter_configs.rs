@@ -1,4 +1,5 @@
-//! `AlterConfigs`: replaces all dynamic configs of a resource. `IncrementalAlterConfigs` supersedes this API.
+//! `AlterConfigs`: replaces all dynamic configs of a resource. `IncrementalAlterConfigs` supersedes
+//! this API.
 
 use ottla_controller::command::{AlterResource, ConfigChange};
 use ottla_wire::messages::alter_configs::{

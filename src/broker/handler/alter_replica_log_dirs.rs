@@ -52,7 +52,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Finds a data directory by its configured path, or by the absolute path that `DescribeLogDirs` reports.
+/// Finds a data directory by its configured path, or by the absolute path that `DescribeLogDirs`
+/// reports.
 fn find_directory(cx: &Context, wanted: &str) -> Option<DirectoryId> {
     let wanted = Path::new(wanted);
     let is_it = |path: &Path| {

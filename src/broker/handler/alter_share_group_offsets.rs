@@ -1,7 +1,8 @@
-//! `AlterShareGroupOffsets`: sets the start offsets of a share group, which must have no members. A missing group is created.
+//! `AlterShareGroupOffsets`: sets the start offsets of a share group, which must have no members. A
+//! missing group is created.
 //!
-//! A request from a cluster mirror may also carry the group's complete delivery state (`Progress`) for a partition. That state is then
-//! used instead of the start offset.
+//! A request from a cluster mirror may also carry the group's complete delivery state (`Progress`)
+//! for a partition. That state is then used instead of the start offset.
 
 use std::collections::BTreeMap;
 
@@ -103,13 +104,15 @@ async fn alter_offsets<'r>(
         },
     )
     .await?;
-    // This call only serves to notify the partitions' leaders of the reset, so its result is ignored. A leader that misses it detects the
-    // reset when a member next opens a share session, fetches or acknowledges.
+    // This call only serves to notify the partitions' leaders of the reset, so its result is
+    // ignored. A leader that misses it detects the reset when a member next opens a share session,
+    // fetches or acknowledges.
     inspect::ask_leaders_for_partition_state(cx, &group, keys, true, &|_| false).await;
     Ok(responses)
 }
 
-/// Decodes the share group's delivery state that a cluster mirror has copied from its source. The result is keyed by partition index.
+/// Decodes the share group's delivery state that a cluster mirror has copied from its source. The
+/// result is keyed by partition index.
 fn decode_mirrored_delivery_state(
     copies: &[CopiedProgress<'_>],
 ) -> Result<BTreeMap<i32, Progress>, ErrorCode> {

@@ -1,6 +1,8 @@
-//! `AlterUserScramCredentials`: sets or deletes SCRAM credentials. A client may make one change per user in a request.
+//! `AlterUserScramCredentials`: sets or deletes SCRAM credentials. A client may make one change per
+//! user in a request.
 //!
-//! The handler derives SCRAM's stored key and server key from the salted password. The salted password itself is never stored.
+//! The handler derives SCRAM's stored key and server key from the salted password. The salted
+//! password itself is never stored.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -71,7 +73,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Keeps only the first entry of each user, and turns it into an error if the user had several entries.
+/// Keeps only the first entry of each user, and turns it into an error if the user had several
+/// entries.
 fn refuse_duplicate_users(checked: &mut Vec<UserAndParsedChange<'_>>) {
     let mut seen = BTreeSet::new();
     let mut repeated = BTreeSet::new();

@@ -1,4 +1,5 @@
-//! `ApiVersions`: lists the supported APIs, versions and features. The versions come from the same table that request dispatch uses.
+//! `ApiVersions`: lists the supported APIs, versions and features. The versions come from the same
+//! table that request dispatch uses.
 
 use ottla_metadata::feature::Feature;
 use ottla_metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN};
@@ -16,17 +17,21 @@ use crate::transactions;
 
 /// The first `ApiVersions` version whose request has the name and version of the client's software.
 const FIRST_VERSION_WITH_SOFTWARE_NAME: i16 = 3;
-/// The Java client and franz-go. Like librdkafka, they lose or repeat records if a batch is overtaken, and they retry the refusal that
-/// prevents it safely. Some other clients lose records in that retry (decision 0058).
+/// The Java client and franz-go. Like librdkafka, they lose or repeat records if a batch is
+/// overtaken, and they retry the refusal that prevents it safely. Some other clients lose records
+/// in that retry (decision 0058).
 const GUARDED_SOFTWARE: [&str; 2] = [JAVA_SOFTWARE, "kgo"];
 const JAVA_SOFTWARE: &str = "apache-kafka-java";
-/// The software name of ottla's own client. The response lists the ottla-specific APIs only to a client with this name.
+/// The software name of ottla's own client. The response lists the ottla-specific APIs only to a
+/// client with this name.
 const OTTLA_SOFTWARE_NAME: &str = "ottla";
-/// Kafka's feature for the transaction protocol. At level 2, each transaction bumps the producer epoch (KIP-890). The broker advertises the
-/// feature whenever transactions are enabled. Operators cannot set it separately.
+/// Kafka's feature for the transaction protocol. At level 2, each transaction bumps the producer
+/// epoch (KIP-890). The broker advertises the feature whenever transactions are enabled. Operators
+/// cannot set it separately.
 const TRANSACTION_FEATURE: &str = "transaction.version";
 const TRANSACTION_FEATURE_LEVEL: i16 = 2;
-/// The Kafka feature for share groups. The broker advertises it once the cluster's own feature level supports share groups.
+/// The Kafka feature for share groups. The broker advertises it once the cluster's own feature
+/// level supports share groups.
 const SHARE_FEATURE: &str = "share.version";
 const SHARE_FEATURE_LEVEL: i16 = 2;
 
@@ -65,7 +70,8 @@ pub(crate) async fn handle<'r>(
             .software
             .replace(Some((name, version)));
     }
-    // A client that has reached a different cluster or node than it expected must bootstrap again (KIP-1242).
+    // A client that has reached a different cluster or node than it expected must bootstrap again
+    // (KIP-1242).
     let image = cx.broker.metadata.load();
     if let Some(cluster_id) = &request.cluster_id
         && (**cluster_id != *cx.broker.cluster_id(&image) || request.node_id != cx.broker.id.get())
@@ -75,8 +81,9 @@ pub(crate) async fn handle<'r>(
             ..ApiVersionsResponse::default()
         };
     }
-    // Hide the telemetry APIs while there is no client metrics subscription. If the APIs are listed, clients call them at once and log the
-    // response, even if no metrics are requested (decision 0027).
+    // Hide the telemetry APIs while there is no client metrics subscription. If the APIs are
+    // listed, clients call them at once and log the response, even if no metrics are requested
+    // (decision 0027).
     let wants_metrics = cx.broker.client_metrics.has_subscriptions();
     let is_shown = |api: &ApiKey| match api {
         _ if cx.connection.is_to_quorum && !is_served_on_quorum_listener(*api) => false,
@@ -136,7 +143,8 @@ fn feature_level_to_wire(level: u16) -> i16 {
     i16::try_from(level).unwrap_or(i16::MAX)
 }
 
-/// Answers a request that is newer than this broker supports. The response has version 0, and lists the supported `ApiVersions` versions.
+/// Answers a request that is newer than this broker supports. The response has version 0, and lists
+/// the supported `ApiVersions` versions.
 pub(crate) fn unsupported_version_reply(cx: &Context) -> Reply {
     let response = ApiVersionsResponse {
         error_code: ErrorCode::UnsupportedVersion,
@@ -155,7 +163,8 @@ fn advertised_versions(api: ApiKey) -> ApiVersion {
     }
 }
 
-/// Whether `name` consists of ASCII letters, digits, dots and dashes, and starts and ends with a letter or digit (KIP-511).
+/// Whether `name` consists of ASCII letters, digits, dots and dashes, and starts and ends with a
+/// letter or digit (KIP-511).
 fn is_valid_software_name(name: &str) -> bool {
     let is_inner = |c: char| c.is_ascii_alphanumeric() || c == '.' || c == '-';
     name.starts_with(|c: char| c.is_ascii_alphanumeric())

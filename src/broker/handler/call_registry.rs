@@ -1,4 +1,5 @@
-//! `CallRegistry`: carries a call to the schema registry's REST API. The `ottla` CLI sends this request, as do brokers that forward a call.
+//! `CallRegistry`: carries a call to the schema registry's REST API. The `ottla` CLI sends this
+//! request, as do brokers that forward a call.
 
 use bytes::Bytes;
 use ottla_registry::{BODY_BYTES_MAX, Code};
@@ -13,7 +14,8 @@ pub(crate) async fn handle(
     cx: &Context,
     request: CallRegistryRequest<'_>,
 ) -> CallRegistryResponse<'static> {
-    // Copy at most one byte more than the limit. That is enough for the registry to refuse an oversized body.
+    // Copy at most one byte more than the limit. That is enough for the registry to refuse an
+    // oversized body.
     let body = Bytes::copy_from_slice(request.body.get(..=BODY_BYTES_MAX).unwrap_or(&request.body));
     let rest = RestRequest {
         method: request.method.into_owned(),

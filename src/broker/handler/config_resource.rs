@@ -31,7 +31,8 @@ pub(crate) fn parse_resource(kind: i8, name: &str) -> NamedResource {
     }
 }
 
-/// Authorizes `operation` on the resource. Also refuses a change to a group's settings if the cluster's read-only mode forbids it.
+/// Authorizes `operation` on the resource. Also refuses a change to a group's settings if the
+/// cluster's read-only mode forbids it.
 pub(crate) fn check_access(
     cx: &Context,
     operation: Operation,

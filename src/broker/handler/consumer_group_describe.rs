@@ -1,4 +1,5 @@
-//! `ConsumerGroupDescribe`: describes groups of the new consumer protocol, with each member's current and target assignment.
+//! `ConsumerGroupDescribe`: describes groups of the new consumer protocol, with each member's
+//! current and target assignment.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -19,7 +20,8 @@ use crate::ToErrorCode as _;
 use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations, authorize};
 use crate::context::Context;
 
-/// The values of the response field `member_type`, which tells whether a member uses the classic or the new consumer protocol.
+/// The values of the response field `member_type`, which tells whether a member uses the classic or
+/// the new consumer protocol.
 const MEMBER_TYPE_CLASSIC: i8 = 0;
 const MEMBER_TYPE_CONSUMER: i8 = 1;
 

@@ -1,4 +1,5 @@
-//! `ConsumerGroupHeartbeat`: a member joins a consumer group, stays in it or leaves it, and receives its assignment (KIP-848).
+//! `ConsumerGroupHeartbeat`: a member joins a consumer group, stays in it or leaves it, and
+//! receives its assignment (KIP-848).
 
 use std::time::Duration;
 
@@ -104,7 +105,8 @@ fn error_message(
     }
 }
 
-/// Collects the partitions that a member owns. If the request names a topic more than once, its entries are merged.
+/// Collects the partitions that a member owns. If the request names a topic more than once, its
+/// entries are merged.
 fn owned_partitions(topics: &[RequestedTopicPartitions]) -> Partitions {
     let mut partitions = Partitions::new();
     for topic in topics {

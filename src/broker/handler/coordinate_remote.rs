@@ -1,4 +1,5 @@
-//! `CoordinateRemote`: a request between brokers that concerns the object store, for example to perform one step of a backup.
+//! `CoordinateRemote`: a request between brokers that concerns the object store, for example to
+//! perform one step of a backup.
 
 use ottla_wire::messages::coordinate_remote::{CoordinateRemoteRequest, CoordinateRemoteResponse};
 

@@ -1,4 +1,5 @@
-//! `CreateAcls`: validates each ACL separately, and adds the valid ACLs with one controller command.
+//! `CreateAcls`: validates each ACL separately, and adds the valid ACLs with one controller
+//! command.
 
 use ottla_metadata::acl::Acl;
 use ottla_wire::messages::create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};

@@ -12,7 +12,8 @@ use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 
-/// The first version in which a client that exceeds its controller mutation quota gets an error instead of only being throttled.
+/// The first version in which a client that exceeds its controller mutation quota gets an error
+/// instead of only being throttled.
 const FIRST_VERSION_WITH_QUOTA_ERROR: i16 = 3;
 
 pub(crate) async fn handle<'r>(

@@ -1,4 +1,5 @@
-//! `CreateTopics`: asks the controller to create topics, and returns their effective settings. Automatic topic creation uses this API too.
+//! `CreateTopics`: asks the controller to create topics, and returns their effective settings.
+//! Automatic topic creation uses this API too.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -25,9 +26,11 @@ use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
 use crate::read_only;
 
-/// The timeout of an automatic topic creation. The requests that trigger a creation, such as `Metadata`, have no timeout field.
+/// The timeout of an automatic topic creation. The requests that trigger a creation, such as
+/// `Metadata`, have no timeout field.
 const AUTO_CREATE_TIMEOUT_MS: i32 = 5_000;
-/// The first version in which a client that exceeds its controller mutation quota gets an error instead of only being throttled.
+/// The first version in which a client that exceeds its controller mutation quota gets an error
+/// instead of only being throttled.
 const FIRST_VERSION_WITH_QUOTA_ERROR: i16 = 6;
 
 pub(crate) async fn handle<'r>(
@@ -116,7 +119,8 @@ fn requested_partition_count(cx: &Context, topic: &CreatableTopic<'_>) -> u64 {
     }
 }
 
-/// Builds the request to create a topic with the cluster's default partition count, replication factor and configs.
+/// Builds the request to create a topic with the cluster's default partition count, replication
+/// factor and configs.
 pub(crate) fn topic_with_defaults(name: &str) -> CreatableTopic<'_> {
     CreatableTopic {
         name: name.into(),
@@ -126,9 +130,11 @@ pub(crate) fn topic_with_defaults(name: &str) -> CreatableTopic<'_> {
     }
 }
 
-/// Creates topics automatically, as if the client had sent `CreateTopics`, and returns the error of each refused topic.
+/// Creates topics automatically, as if the client had sent `CreateTopics`, and returns the error of
+/// each refused topic.
 ///
-/// A topic may be missing even if no error is returned for it, because timeouts, throttling and controller changes are only logged.
+/// A topic may be missing even if no error is returned for it, because timeouts, throttling and
+/// controller changes are only logged.
 pub(crate) async fn request_auto_creation(
     cx: &Context,
     topics: Vec<CreatableTopic<'_>>,
@@ -138,7 +144,8 @@ pub(crate) async fn request_auto_creation(
         timeout_ms: AUTO_CREATE_TIMEOUT_MS,
         validate_only: false,
     };
-    // If all topics are internal, create them as the node's principal. The cluster needs them regardless of this client's permissions.
+    // If all topics are internal, create them as the node's principal. The cluster needs them
+    // regardless of this client's permissions.
     let connection = if request.topics.iter().all(|topic| is_internal(&topic.name)) {
         ConnectionContext::of_node(principal::NODE)
     } else {
@@ -152,9 +159,11 @@ pub(crate) async fn request_auto_creation(
         Ok(response) => {
             for topic in response.topics {
                 match topic.error_code {
-                    // `TopicAlreadyExists` counts as success: a concurrent request has just created the topic.
+                    // `TopicAlreadyExists` counts as success: a concurrent request has just created
+                    // the topic.
                     ErrorCode::None | ErrorCode::TopicAlreadyExists => {}
-                    // Leave these temporary errors out of `refusals`. A later request tries to create the topic again.
+                    // Leave these temporary errors out of `refusals`. A later request tries to
+                    // create the topic again.
                     ErrorCode::NotController
                     | ErrorCode::RequestTimedOut
                     | ErrorCode::ThrottlingQuotaExceeded => {
@@ -239,7 +248,8 @@ fn topic_result<'r>(
     result
 }
 
-/// Hides the configs, partition count and replication factor of a successful `result`, unless the client may describe the topic's configs.
+/// Hides the configs, partition count and replication factor of a successful `result`, unless the
+/// client may describe the topic's configs.
 pub(crate) fn hide_configs_if_unauthorized(cx: &Context, result: &mut CreatableTopicResult<'_>) {
     if result.error_code == ErrorCode::None
         && !permits(

@@ -1,5 +1,6 @@
-//! `DeferTxnMarker`: a transaction coordinator cannot write a commit or abort marker to a deleted topic, so it stores the marker in the
-//! metadata instead. If the topic is restored, the marker is then written to its logs.
+//! `DeferTxnMarker`: a transaction coordinator cannot write a commit or abort marker to a deleted
+//! topic, so it stores the marker in the metadata instead. If the topic is restored, the marker is
+//! then written to its logs.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::defer_txn_marker::{DeferTxnMarkerRequest, DeferTxnMarkerResponse};

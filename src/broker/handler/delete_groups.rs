@@ -14,8 +14,9 @@ use crate::ToErrorCode as _;
 use crate::authorize::Operation;
 use crate::context::Context;
 
-/// The maximum number of groups that one request deletes concurrently. Concurrent deletions can share a batch in `__consumer_offsets`. The
-/// limit leaves room in the coordinator's queues for other clients.
+/// The maximum number of groups that one request deletes concurrently. Concurrent deletions can
+/// share a batch in `__consumer_offsets`. The limit leaves room in the coordinator's queues for
+/// other clients.
 const CONCURRENT_DELETIONS_MAX: usize = 64;
 
 pub(crate) async fn handle<'r>(

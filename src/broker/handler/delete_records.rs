@@ -1,5 +1,6 @@
-//! `DeleteRecords`: advances the log start offset of partitions. Records below the new offset become unreadable at once. Segment files that
-//! hold only such records are deleted as soon as possible.
+//! `DeleteRecords`: advances the log start offset of partitions. Records below the new offset
+//! become unreadable at once. Segment files that hold only such records are deleted as soon as
+//! possible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,8 +101,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Validates the request for one partition. Returns the partition's leader replica, and the offset below which records are to be
-/// deleted. An offset of `None` stands for the high watermark.
+/// Validates the request for one partition. Returns the partition's leader replica, and the offset
+/// below which records are to be deleted. An offset of `None` stands for the high watermark.
 /// For a tiered partition, this also records the new log start offset in the metadata.
 async fn prepare_deletion(
     cx: &Context,
@@ -134,12 +135,14 @@ async fn prepare_deletion(
     if !image.is_tiered(replica.key().topic) {
         return Ok((replica, before));
     }
-    // Refuse a mirrored topic here. The replica would refuse it too, but only after the new start offset was recorded in the metadata.
+    // Refuse a mirrored topic here. The replica would refuse it too, but only after the new start
+    // offset was recorded in the metadata.
     if image.mirrors().writer_of(replica.key().topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
-    // Record the new log start offset in the metadata first, because the offset also applies to the records in the object store. The caller
-    // then advances the start of the local log, as for a topic that is not tiered.
+    // Record the new log start offset in the metadata first, because the offset also applies to the
+    // records in the object store. The caller then advances the start of the local log, as for a
+    // topic that is not tiered.
     let led = partitions::find_leader_view(cx, named, asked.partition_index, -1).await?;
     let key = replica.key();
     let before = before.unwrap_or_else(|| led.high_watermark());

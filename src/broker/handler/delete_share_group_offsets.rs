@@ -1,4 +1,5 @@
-//! `DeleteShareGroupOffsets`: deletes a share group's offsets and delivery state for the given topics. The group must have no members.
+//! `DeleteShareGroupOffsets`: deletes a share group's offsets and delivery state for the given
+//! topics. The group must have no members.
 
 use ottla_coordinator::group::share::DeleteShareOffsets;
 use ottla_platform::collect::CollectTree as _;

@@ -18,7 +18,8 @@ use crate::context::Context;
 
 /// The first version that can name topics by id.
 const FIRST_VERSION_WITH_TOPIC_IDS: i16 = 6;
-/// The first version in which a client that exceeds its controller mutation quota gets an error instead of only being throttled.
+/// The first version in which a client that exceeds its controller mutation quota gets an error
+/// instead of only being throttled.
 const FIRST_VERSION_WITH_QUOTA_ERROR: i16 = 5;
 
 pub(crate) async fn handle<'r>(
@@ -122,8 +123,8 @@ fn partition_count(image: &MetadataImage, topic: &TopicRef) -> u64 {
     found.map_or(0, |topic| topic.partition_count() as u64)
 }
 
-/// Validates and authorizes the deletion of one topic. If a deletion by id is denied but the principal may describe the topic, the topic's
-/// name is added to `state` for the response.
+/// Validates and authorizes the deletion of one topic. If a deletion by id is denied but the
+/// principal may describe the topic, the topic's name is added to `state` for the response.
 fn check_deletion(
     cx: &Context,
     image: &MetadataImage,
@@ -157,8 +158,9 @@ fn check_deletion(
         }
         TopicRef::Name(_) => {}
         TopicRef::Id(id) => {
-            // Refuse an id that is not in `image`, because the ACL check needs the topic's name. If the id were passed on, the controller
-            // might find the topic in its newer metadata, and delete it without an ACL check.
+            // Refuse an id that is not in `image`, because the ACL check needs the topic's name. If
+            // the id were passed on, the controller might find the topic in its newer metadata, and
+            // delete it without an ACL check.
             let Some(name) = image.topics().by_id(*id).map(|topic| topic.name()) else {
                 if !permits(cx, Operation::Delete, Resource::Cluster) {
                     cx.note_unauthorized();

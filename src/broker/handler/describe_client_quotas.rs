@@ -1,4 +1,5 @@
-//! `DescribeClientQuotas`: returns the quotas of the entities (users, client ids or IP addresses) that match a filter.
+//! `DescribeClientQuotas`: returns the quotas of the entities (users, client ids or IP addresses)
+//! that match a filter.
 
 use std::collections::BTreeMap;
 
@@ -13,12 +14,14 @@ use super::security::{Failure, check_cluster_access, error_code_and_message};
 use crate::authorize::Operation;
 use crate::context::Context;
 
-/// The values of a filter component's `match_type`: match one exact name, the default entity, or any name.
+/// The values of a filter component's `match_type`: match one exact name, the default entity, or
+/// any name.
 const MATCH_EXACT_NAME: i8 = 0;
 const MATCH_DEFAULT_ENTITY: i8 = 1;
 const MATCH_ANY_NAME: i8 = 2;
 
-/// A parsed filter: for each entity type (such as `user`), the name that a matching entity must have. `None` matches any name.
+/// A parsed filter: for each entity type (such as `user`), the name that a matching entity must
+/// have. `None` matches any name.
 type EntityFilter<'a> = BTreeMap<&'a str, Option<EntityName>>;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]

@@ -1,4 +1,5 @@
-//! `DescribeCluster`: lists the brokers. On the quorum's listener, it lists the controllers instead (KIP-919).
+//! `DescribeCluster`: lists the brokers. On the quorum's listener, it lists the controllers instead
+//! (KIP-919).
 
 use ottla_metadata::{BrokerId, MetadataImage};
 use ottla_wire::error_code::ErrorCode;
@@ -55,7 +56,8 @@ pub(crate) async fn handle(
 
 fn refusal_of_request(cx: &Context, endpoint_type: i8) -> Option<(ErrorCode, String)> {
     let is_to_quorum = cx.connection.is_to_quorum;
-    // As in Kafka, a controller requires the Alter permission for this request, while a broker requires no permission.
+    // As in Kafka, a controller requires the Alter permission for this request, while a broker
+    // requires no permission.
     if is_to_quorum && !authorize(cx, Operation::Alter, Resource::Cluster) {
         let code = ErrorCode::ClusterAuthorizationFailed;
         return Some((code, code.message().to_owned()));
@@ -102,8 +104,9 @@ fn list_brokers(
             is_fenced: broker.is_fenced,
         })
     });
-    // Report a broker as the controller to Kafka's clients, because they send requests to the reported node. ottla's own client is told
-    // the real controller, even if that node is not a broker.
+    // Report a broker as the controller to Kafka's clients, because they send requests to the
+    // reported node. ottla's own client is told the real controller, even if that node is not a
+    // broker.
     let leader = cx
         .broker
         .admin

@@ -1,6 +1,8 @@
-//! `DescribeConfigs`: returns config values and their sources, for topics, groups, client metrics subscriptions, brokers and loggers.
+//! `DescribeConfigs`: returns config values and their sources, for topics, groups, client metrics
+//! subscriptions, brokers and loggers.
 //!
-//! ottla also uses this API for status reports of its own. The modules `access_status`, `activity` and `node_facts` build them.
+//! ottla also uses this API for status reports of its own. The modules `access_status`, `activity`
+//! and `node_facts` build them.
 
 use std::borrow::Cow;
 
@@ -200,7 +202,8 @@ fn describe_broker(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCo
             format!("Unexpected broker id, expected {own} or empty string, but received {name}");
         return Err((ErrorCode::InvalidRequest, Some(message.into())));
     }
-    // Estimate the replication factor that the controller uses if none is configured: the number of brokers, but at most 3.
+    // Estimate the replication factor that the controller uses if none is configured: the number of
+    // brokers, but at most 3.
     let mut count = image.brokers().iter().count();
     if !image.has_separate_controllers() {
         count = count.max(cx.broker.config.peers.len());
@@ -219,7 +222,8 @@ fn cluster_defaults(cx: &Context) -> Vec<ConfigEntry> {
         cluster: set,
         ..Layers::of_static(&StaticConfig::default())
     });
-    // As in Kafka, keep only the cluster-wide synonyms. Synonyms from other sources can differ from broker to broker.
+    // As in Kafka, keep only the cluster-wide synonyms. Synonyms from other sources can differ from
+    // broker to broker.
     for entry in &mut entries {
         entry
             .synonyms
@@ -228,8 +232,8 @@ fn cluster_defaults(cx: &Context) -> Vec<ConfigEntry> {
     entries
 }
 
-/// Returns the configs that are set dynamically in the broker or cluster layer of `layers`. Static configs are left out, because this node
-/// does not know the static configs of other brokers.
+/// Returns the configs that are set dynamically in the broker or cluster layer of `layers`. Static
+/// configs are left out, because this node does not know the static configs of other brokers.
 fn dynamic_broker_configs(layers: Layers<'_>) -> Vec<ConfigEntry> {
     let mut entries = describe::broker_entries(&layers, 1);
     let is_set = |name: &str| {

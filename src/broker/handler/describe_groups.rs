@@ -13,7 +13,8 @@ use crate::ToErrorCode as _;
 use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations};
 use crate::context::Context;
 
-/// The first version that returns `GROUP_ID_NOT_FOUND` for an unknown group. Earlier versions succeed and report the group as `Dead`.
+/// The first version that returns `GROUP_ID_NOT_FOUND` for an unknown group. Earlier versions
+/// succeed and report the group as `Dead`.
 const FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND: i16 = 6;
 
 pub(crate) async fn handle<'r>(

@@ -1,4 +1,5 @@
-//! `DescribeLogDirs`: lists the replicas and the free space in each of this broker's data directories.
+//! `DescribeLogDirs`: lists the replicas and the free space in each of this broker's data
+//! directories.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,7 +92,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// The partitions in one directory, by topic name. They include the future replicas that are being copied into the directory.
+/// The partitions in one directory, by topic name. They include the future replicas that are being
+/// copied into the directory.
 type PartitionsByTopic = BTreeMap<String, Vec<DescribeLogDirsPartition>>;
 
 fn size_to_wire(bytes: u64) -> i64 {
@@ -115,7 +117,8 @@ fn topic_partition_pairs<'a>(
         .map(|partition| (&*topic.topic, *partition))
 }
 
-/// Returns the directory assigned to the replica's log. Returns `None` if there is none, or if the log is offline.
+/// Returns the directory assigned to the replica's log. Returns `None` if there is none, or if the
+/// log is offline.
 fn online_directory_of<'a>(replicas: &'a Replicas, replica: &Replica) -> Option<&'a Arc<LogDir>> {
     if matches!(**replica.view(), View::Refused(Refusal::Offline)) {
         return None;
@@ -162,8 +165,8 @@ fn describe_directory(
         };
     }
     let (total_bytes, usable_bytes) = match dir.space() {
-        // A disk is declared full while it still has some free space, which is reserved for deleting data and recording state. Do not
-        // report that space as usable.
+        // A disk is declared full while it still has some free space, which is reserved for
+        // deleting data and recording state. Do not report that space as usable.
         Ok(space) if dir.is_disk_full() => (size_to_wire(space.total), 0),
         Ok(space) => (size_to_wire(space.total), size_to_wire(space.available)),
         Err(error) => {

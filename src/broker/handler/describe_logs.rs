@@ -1,5 +1,5 @@
-//! `DescribeLogs`: reports the offsets of this broker's replicas, any corruption in them, and the progress of the background checks
-//! (scrubs).
+//! `DescribeLogs`: reports the offsets of this broker's replicas, any corruption in them, and the
+//! progress of the background checks (scrubs).
 //!
 //! The handler reads no log and never waits. If a log has to be opened first, the client retries.
 
@@ -23,9 +23,11 @@ use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 use crate::scrub::Pass;
 
-/// A request with null `topics` asks for all replicas that are damaged or may have lost records. At most this many are listed.
+/// A request with null `topics` asks for all replicas that are damaged or may have lost records. At
+/// most this many are listed.
 const DAMAGED_REPLICAS_PER_RESPONSE_MAX: usize = 10_000;
-/// The maximum number of holes (offset ranges that are missing because of corruption) listed for one replica.
+/// The maximum number of holes (offset ranges that are missing because of corruption) listed for
+/// one replica.
 const REPORTED_GAPS_PER_REPLICA_MAX: usize = 100;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
@@ -42,8 +44,8 @@ pub(crate) async fn handle(
         };
     }
     let broker = &*cx.broker;
-    // Read the status of the background check (scrub) before the replicas' state. If the response shows a finished check, it then also
-    // shows all damage that the check found.
+    // Read the status of the background check (scrub) before the replicas' state. If the response
+    // shows a finished check, it then also shows all damage that the check found.
     let scrub = broker.scrub_status();
     let image = broker.metadata.image();
     let possible_losses = broker.replicas.possible_losses(&image);
@@ -61,8 +63,9 @@ pub(crate) async fn handle(
             .keys()
             .filter_map(|key| replicas.find(key.topic, key.partition));
         let in_doubt = replicas.with_logs_in_doubt().chain(unreplicated);
-        // The replicas in `in_doubt` may have lost records. Skip those that the response could list only with an error code, because
-        // clients would take that error to mean that the log is damaged and under repair.
+        // The replicas in `in_doubt` may have lost records. Skip those that the response could list
+        // only with an error code, because clients would take that error to mean that the log is
+        // damaged and under repair.
         let in_doubt = in_doubt
             .take(DAMAGED_REPLICAS_PER_RESPONSE_MAX + 1)
             .filter(|it| describe_replica(broker, &image, it, false).is_ok());
@@ -81,9 +84,10 @@ pub(crate) async fn handle(
             let described =
                 find_replica(broker, &image, topic_id, partition_index).and_then(|replica| {
                     let mut log = describe_replica(broker, &image, &replica, request.open)?;
-                    // `possible_losses` lists the partitions with a single replica that may have lost their last records. Report their logs
-                    // as in doubt too. This cannot affect an election, because a partition's only replica is elected without comparing
-                    // logs.
+                    // `possible_losses` lists the partitions with a single replica that may have
+                    // lost their last records. Report their logs as in doubt too. This cannot
+                    // affect an election, because a partition's only replica is elected without
+                    // comparing logs.
                     log.is_in_doubt |= possible_losses.contains_key(&replica.key());
                     Ok(log)
                 });
@@ -165,8 +169,9 @@ fn describe_replica(
     })
 }
 
-/// Describes a closed log from the state that its data directory has saved, without opening the log. Returns `None` if that state is
-/// unavailable or unreliable, for example after an unclean shutdown.
+/// Describes a closed log from the state that its data directory has saved, without opening the
+/// log. Returns `None` if that state is unavailable or unreliable, for example after an unclean
+/// shutdown.
 fn describe_closed_log(
     broker: &Broker,
     image: &MetadataImage,

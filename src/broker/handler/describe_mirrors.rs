@@ -1,5 +1,6 @@
-//! `DescribeMirrors`: reports the status of cluster mirrors, for the whole cluster or for this broker alone. A mirror that copies from this
-//! cluster also uses this API, to learn what there is to copy and to export the users' credentials.
+//! `DescribeMirrors`: reports the status of cluster mirrors, for the whole cluster or for this
+//! broker alone. A mirror that copies from this cluster also uses this API, to learn what there is
+//! to copy and to export the users' credentials.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -106,8 +107,8 @@ impl<'a> CredentialExportAccessCheck<'a> {
 mod tests {
     use super::*;
 
-    /// Invariant A3: an export of users contains their credentials. It is therefore refused unless the caller is the allowed principal, an
-    /// authorizer is configured, and TLS is in use.
+    /// Invariant A3: an export of users contains their credentials. It is therefore refused unless
+    /// the caller is the allowed principal, an authorizer is configured, and TLS is in use.
     #[test]
     fn exporting_users_requires_the_allowed_principal_an_authorizer_and_tls() {
         let allowed = CredentialExportAccessCheck {

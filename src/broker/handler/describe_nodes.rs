@@ -1,5 +1,5 @@
-//! `DescribeNodes`: reports the roles (broker, controller) of the quorum's members, and the nodes that have yet to become voters. Kafka's
-//! `DescribeQuorum` has no fields for this information.
+//! `DescribeNodes`: reports the roles (broker, controller) of the quorum's members, and the nodes
+//! that have yet to become voters. Kafka's `DescribeQuorum` has no fields for this information.
 
 use std::collections::BTreeSet;
 

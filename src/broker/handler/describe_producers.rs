@@ -1,4 +1,5 @@
-//! `DescribeProducers`: lists the producers that a replica knows, with the first offset of each open transaction.
+//! `DescribeProducers`: lists the producers that a replica knows, with the first offset of each
+//! open transaction.
 
 use std::sync::Arc;
 

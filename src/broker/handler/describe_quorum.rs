@@ -1,5 +1,5 @@
-//! `DescribeQuorum`: describes the metadata quorum as if it were Kafka's `__cluster_metadata` partition. Raft indexes are reported as
-//! offsets.
+//! `DescribeQuorum`: describes the metadata quorum as if it were Kafka's `__cluster_metadata`
+//! partition. Raft indexes are reported as offsets.
 
 use ottla_raft::{Member, Metrics, NodeId, Replica, majority};
 use ottla_telemetry::clock;
@@ -38,8 +38,8 @@ pub(crate) async fn handle<'r>(
     if metrics.leader != Some(metrics.node) {
         return error_response(ErrorCode::NotLeaderOrFollower);
     }
-    // Refuse the request if this leader cannot reach a majority of the voters. In Kafka, such a leader resigns and then also returns
-    // `NOT_LEADER_OR_FOLLOWER`.
+    // Refuse the request if this leader cannot reach a majority of the voters. In Kafka, such a
+    // leader resigns and then also returns `NOT_LEADER_OR_FOLLOWER`.
     if let Some(silent) = metrics.lost_majority() {
         return DescribeQuorumResponse {
             error_message: Some(majority::describe(metrics.node, &silent).into()),
@@ -135,8 +135,8 @@ fn replica_state(metrics: &Metrics, node: NodeId, member: &Member) -> ReplicaSta
     }
 }
 
-/// Lists the voters' endpoints. The observers' endpoints are added only for ottla's own client: Kafka omits them, and they would change the
-/// output of Kafka's quorum tool.
+/// Lists the voters' endpoints. The observers' endpoints are added only for ottla's own client:
+/// Kafka omits them, and they would change the output of Kafka's quorum tool.
 fn node_endpoints(cx: &Context, metrics: &Metrics) -> Vec<Node<'static>> {
     let observers = metrics
         .observers

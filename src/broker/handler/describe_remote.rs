@@ -1,4 +1,5 @@
-//! `DescribeRemote`: reports the status of the object store, of backups, and of the deletion of unneeded objects (sweeps).
+//! `DescribeRemote`: reports the status of the object store, of backups, and of the deletion of
+//! unneeded objects (sweeps).
 
 use ottla_wire::messages::describe_remote::{DescribeRemoteRequest, DescribeRemoteResponse};
 

@@ -1,7 +1,9 @@
-//! `DescribeShareGroupOffsets`: reports the start offsets and the lag of share groups. On request, the response adds each partition's
-//! delivery statistics, such as the number of redeliveries, and its complete delivery state (`Progress`).
+//! `DescribeShareGroupOffsets`: reports the start offsets and the lag of share groups. On request,
+//! the response adds each partition's delivery statistics, such as the number of redeliveries, and
+//! its complete delivery state (`Progress`).
 //!
-//! Some values, such as the lag, need information from the partition's leader. They are -1 if the leader does not answer.
+//! Some values, such as the lag, need information from the partition's leader. They are -1 if the
+//! leader does not answer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -75,8 +77,9 @@ pub(crate) async fn handle<'r>(
 }
 
 impl Broker {
-    /// Returns a share group's offsets, lag and delivery statistics by partition, for the broker's metrics. Returns `None` on failure, for
-    /// example if this broker is not the group's coordinator.
+    /// Returns a share group's offsets, lag and delivery statistics by partition, for the broker's
+    /// metrics. Returns `None` on failure, for example if this broker is not the group's
+    /// coordinator.
     pub async fn share_group_offsets(
         self: &Arc<Self>,
         group: String,
@@ -162,8 +165,9 @@ async fn describe_group_offsets<'r>(
                     log,
                     store::cluster_can_store_record_counts(&cx.broker),
                 );
-                // Report why records are stuck on their way to the dead-letter topic. An error in the group's settings takes precedence
-                // over the partition leader's report, because a restarted leader knows of no problem until one of its writes has failed.
+                // Report why records are stuck on their way to the dead-letter topic. An error in
+                // the group's settings takes precedence over the partition leader's report, because
+                // a restarted leader knows of no problem until one of its writes has failed.
                 let is_dying = progress
                     .spans
                     .iter()
@@ -199,11 +203,12 @@ fn fill_delivery_statistics(
         fate == Fate::Delayed
     });
     if has_tally {
-        // A record has expired if it was deleted from the log before it was processed. The leader adds such records to the tally only
-        // at the next fetch, so add the missing ones here.
+        // A record has expired if it was deleted from the log before it was processed. The leader
+        // adds such records to the tally only at the next fetch, so add the missing ones here.
         //
-        // A deleted record that a member has locked may yet be accepted. Only the number of locked records (`log.lent`) is known here,
-        // so if there are any, add only the records that were never delivered.
+        // A deleted record that a member has locked may yet be accepted. Only the number of locked
+        // records (`log.lent`) is known here, so if there are any, add only the records that were
+        // never delivered.
         let uncertain = progress.spans.last().filter(|_| log.lent > 0);
         let deleted = uncertain.map_or(0, |it| it.end)..log.log_start_offset;
         partition.expired = progress
@@ -229,8 +234,9 @@ fn authorized_topics_with_offsets(
     topics.collect()
 }
 
-/// Builds a topic's response, leaving offsets and record counts for the caller to fill in. If the topic is unknown or the client may not
-/// describe it, the response has the nil topic id, for which the caller finds no offsets.
+/// Builds a topic's response, leaving offsets and record counts for the caller to fill in. If the
+/// topic is unknown or the client may not describe it, the response has the nil topic id, for which
+/// the caller finds no offsets.
 fn topic_response_without_offsets<'r>(
     cx: &Context,
     image: &MetadataImage,

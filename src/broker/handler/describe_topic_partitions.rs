@@ -1,4 +1,5 @@
-//! `DescribeTopicPartitions`: describes topics one page at a time, including their eligible leader replicas (KIP-966).
+//! `DescribeTopicPartitions`: describes topics one page at a time, including their eligible leader
+//! replicas (KIP-966).
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -58,8 +59,8 @@ pub(crate) async fn handle<'r>(
     )
 }
 
-/// Whether the request's cursor is absent or valid. In a valid cursor, the partition index is not negative. If the request lists topics,
-/// the cursor's topic must also be one of them.
+/// Whether the request's cursor is absent or valid. In a valid cursor, the partition index is not
+/// negative. If the request lists topics, the cursor's topic must also be one of them.
 fn has_valid_cursor(request: &DescribeTopicPartitionsRequest<'_>) -> bool {
     request.cursor.as_ref().is_none_or(|cursor| {
         let is_asked_for = request.topics.is_empty()

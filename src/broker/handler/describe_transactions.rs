@@ -45,7 +45,8 @@ async fn query_transaction_state(cx: &Context, id: &str) -> Result<Box<Transacti
     }
 }
 
-/// Converts a transaction for the response, leaving out the topics that the client may not describe.
+/// Converts a transaction for the response, leaving out the topics that the client may not
+/// describe.
 fn transaction_response(cx: &Context, found: &Transaction) -> TransactionState<'static> {
     let topics = by_topic(&found.partitions).into_iter();
     let topics =

@@ -1,4 +1,5 @@
-//! `DescribeUserScramCredentials`: lists the SCRAM mechanisms of users. The response never contains salts or keys.
+//! `DescribeUserScramCredentials`: lists the SCRAM mechanisms of users. The response never contains
+//! salts or keys.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,8 @@ pub(crate) async fn handle<'r>(
     let access = check_cluster_access(cx, Operation::Describe);
     let image = cx.broker.metadata.image();
     let asked = request.users.unwrap_or_default();
-    // The users to describe. The value is `true` if the request lists the user more than once. An empty request selects all users.
+    // The users to describe. The value is `true` if the request lists the user more than once. An
+    // empty request selects all users.
     let mut users: BTreeMap<&str, bool> = BTreeMap::new();
     for user in &asked {
         users

@@ -1,4 +1,5 @@
-//! `ElectLeaders`: runs preferred or unclean elections. From feature level 7 on, an unclean election compares the available replicas' logs.
+//! `ElectLeaders`: runs preferred or unclean elections. From feature level 7 on, an unclean
+//! election compares the available replicas' logs.
 
 use ottla_controller::command::{ElectLeaders, ElectionError, ElectionKind, TopicElections};
 use ottla_metadata::{MetadataImage, PartitionIndex};
@@ -57,14 +58,16 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Waits until the old leaders have handed their partitions over to the preferred replicas. A successful result in `outcome` becomes an
-/// error if the preferred replica has not become the leader in time.
+/// Waits until the old leaders have handed their partitions over to the preferred replicas. A
+/// successful result in `outcome` becomes an error if the preferred replica has not become the
+/// leader in time.
 async fn wait_for_preferred_leaders(
     broker: &Broker,
     outcome: &mut [TopicElections],
     timeout_ms: i32,
 ) {
-    // Wait for only half of the request's timeout, so that the response arrives before the client times out.
+    // Wait for only half of the request's timeout, so that the response arrives before the client
+    // times out.
     let deadline = clock::mono().saturating_add(controller_timeout(timeout_ms) / 2);
     let mut versions = broker.metadata.versions();
     for TopicElections { topic, partitions } in outcome {
@@ -117,7 +120,8 @@ fn topic_response<'r>(elections: TopicElections) -> ReplicaElectionResult<'r> {
     }
 }
 
-/// Refuses the whole request. The error is repeated for each partition, because version 0 has no top-level error code.
+/// Refuses the whole request. The error is repeated for each partition, because version 0 has no
+/// top-level error code.
 fn error_response<'r>(
     request: ElectLeadersRequest<'r>,
     error_code: ErrorCode,

@@ -1,4 +1,5 @@
-//! `ElectReplica`: an operator makes a replica the leader of its partition, and accepts the loss of any records that this replica lacks.
+//! `ElectReplica`: an operator makes a replica the leader of its partition, and accepts the loss of
+//! any records that this replica lacks.
 
 use ottla_controller::command::{ElectReplica, ElectReplicaError};
 use ottla_metadata::feature::Feature;
@@ -10,7 +11,8 @@ use crate::ToErrorCode;
 use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 
-/// Whether the cluster's feature level is too low for `ElectReplica`. If so, the controller may run an older release without this API.
+/// Whether the cluster's feature level is too low for `ElectReplica`. If so, the controller may run
+/// an older release without this API.
 pub(crate) fn is_feature_level_too_low(cx: &Context) -> bool {
     !cx.broker.metadata.load().supports(Feature::Repair)
 }

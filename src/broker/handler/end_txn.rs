@@ -1,4 +1,5 @@
-//! `EndTxn`: commits or aborts a transaction. The broker responds once the decision is replicated, and writes the markers afterwards.
+//! `EndTxn`: commits or aborts a transaction. The broker responds once the decision is replicated,
+//! and writes the markers afterwards.
 
 use ottla_coordinator::transaction::request::{self, Answer, End};
 use ottla_coordinator::transaction::state::Producer;
@@ -10,7 +11,8 @@ use crate::authorize::Operation;
 use crate::context::Context;
 use crate::transactions;
 
-/// The first `EndTxn` version that uses the protocol of `transaction.version` 2 (KIP-890). Its response carries the producer's next epoch.
+/// The first `EndTxn` version that uses the protocol of `transaction.version` 2 (KIP-890). Its
+/// response carries the producer's next epoch.
 const FIRST_VERSION_WITH_TRANSACTIONS_V2: i16 = 5;
 
 pub(crate) async fn handle(cx: &Context, request: EndTxnRequest<'_>) -> EndTxnResponse {

@@ -1,40 +1,46 @@
 //! `Fetch`: returns records to consumers and followers, and waits if too few are available.
 //!
-//! A fetch's session id and epoch are checked first. Then the submodules take over: `targets` finds the replica of each partition, `steps`
-//! and `read` read the logs, `park` waits for more records if necessary, and `answer` builds the response.
+//! A fetch's session id and epoch are checked first. Then the submodules take over: `targets` finds
+//! the replica of each partition, `steps` and `read` read the logs, `park` waits for more records
+//! if necessary, and `answer` builds the response.
 //!
 //! # Reading
 //!
-//! - A fetch skips *resting* partitions, which the client has read to the end and which have not changed. It reads the others, which
-//!   are *awake*: see [`crate::fetch_session::Partitions`].
-//! - Partitions are read in order until the byte limit is reached. A session rotates that order, so that no partition starves.
-//! - The response refers to records as file ranges instead of holding copies. The log verifies the records unless it has recently written
-//!   or verified them (invariant S9).
+//! - A fetch skips *resting* partitions, which the client has read to the end and which have not
+//!   changed. It reads the others, which are *awake*: see [`crate::fetch_session::Partitions`].
+//! - Partitions are read in order until the byte limit is reached. A session rotates that order, so
+//!   that no partition starves.
+//! - The response refers to records as file ranges instead of holding copies. The log verifies the
+//!   records unless it has recently written or verified them (invariant S9).
 //! - Permissions are checked for each request, not once per session.
 //!
 //! # Consumers
 //!
-//! - Invariant R7: a consumer gets only records below the high watermark or, with `read_committed`, below the last stable offset.
-//!   These two offsets are taken from the same view of the partition as the records, so they are consistent.
-//! - If `replica.selector.class` enables it, a consumer that names its rack may be redirected to a replica in that rack, where it reads
-//!   committed records (KIP-392).
+//! - Invariant R7: a consumer gets only records below the high watermark or, with `read_committed`,
+//!   below the last stable offset. These two offsets are taken from the same view of the partition
+//!   as the records, so they are consistent.
+//! - If `replica.selector.class` enables it, a consumer that names its rack may be redirected to a
+//!   replica in that rack, where it reads committed records (KIP-392).
 //!
 //! # Followers
 //!
-//! - A follower reads up to the log end, and its fetch offset acknowledges all records below that offset (invariant R4). A fetch
-//!   acknowledges nothing if its broker epoch is stale (KIP-903), or if the sender holds no replica of the partition.
-//! - A follower may have several fetches in flight. Their acknowledgements are processed on arrival, but each fetch reads only after the
-//!   earlier fetches are answered (decision 0013).
-//! - A client that claims to be a follower without permission gets an error for every partition. Quotas and sessions treat it as a
-//!   consumer.
+//! - A follower reads up to the log end, and its fetch offset acknowledges all records below that
+//!   offset (invariant R4). A fetch acknowledges nothing if its broker epoch is stale (KIP-903), or
+//!   if the sender holds no replica of the partition.
+//! - A follower may have several fetches in flight. Their acknowledgements are processed on
+//!   arrival, but each fetch reads only after the earlier fetches are answered (decision 0013).
+//! - A client that claims to be a follower without permission gets an error for every partition.
+//!   Quotas and sessions treat it as a consumer.
 //!
 //! # Waiting
 //!
-//! - When a waiting fetch is woken, it is not told which partition has new records, so it reads all awake partitions again.
-//! - An error on a partition normally ends the wait. However, a fetch keeps waiting if a log is still opening. As in Kafka, a
-//!   consumer's fetch also keeps waiting if some, but not all, of its partitions are unknown or unauthorized.
-//! - A follower's fetch with an unknown partition returns at once. The follower may have learned of a new topic before the leader, and the
-//!   topic's producers are waiting for that follower.
+//! - When a waiting fetch is woken, it is not told which partition has new records, so it reads all
+//!   awake partitions again.
+//! - An error on a partition normally ends the wait. However, a fetch keeps waiting if a log is
+//!   still opening. As in Kafka, a consumer's fetch also keeps waiting if some, but not all, of its
+//!   partitions are unknown or unauthorized.
+//! - A follower's fetch with an unknown partition returns at once. The follower may have learned of
+//!   a new topic before the leader, and the topic's producers are waiting for that follower.
 
 mod answer;
 mod park;
@@ -79,8 +85,9 @@ struct Fetch {
     max_bytes: u64,
     viewpoint: Viewpoint,
     session: SessionAsk,
-    /// When the request arrived. Set only for a follower that keeps several fetches in flight. The response reports how long the leader
-    /// held the fetch, so that the follower can subtract that time when it measures the network's latency.
+    /// When the request arrived. Set only for a follower that keeps several fetches in flight. The
+    /// response reports how long the leader held the fetch, so that the follower can subtract that
+    /// time when it measures the network's latency.
     arrived_at: Option<Duration>,
 }
 
@@ -107,13 +114,16 @@ struct AdmittedFetch {
     fetch: Fetch,
     mode: SessionMode,
     visit: Visit,
-    /// The partitions that may have something new for the client, in the order in which they are read.
+    /// The partitions that may have something new for the client, in the order in which they are
+    /// read.
     targets: Vec<PartitionToRead>,
-    /// The number of partitions that this fetch skips, usually because they are unchanged and the client has read them to the end.
+    /// The number of partitions that this fetch skips, usually because they are unchanged and the
+    /// client has read them to the end.
     resting_count: usize,
     /// The version of the metadata from which `targets` was computed.
     metadata_version: ImageVersion,
-    /// How many of the session's fetches had started when `targets` was computed. If another has started since, `targets` is out of date.
+    /// How many of the session's fetches had started when `targets` was computed. If another has
+    /// started since, `targets` is out of date.
     started_fetch_count: u64,
     /// Gives access to tiered records, if the cluster has an object store.
     remote: Option<Arc<crate::remote::Remote>>,
@@ -143,8 +153,8 @@ pub(crate) fn start_fetch(cx: Context, body: Body) -> Reply {
     if let Some(follower) = follower {
         cx.broker.replicas.heard_from(follower.id);
     } else if cx.throttle_if_over_fetch_quota() {
-        // As in Kafka, return the throttle time and no records. If the response had records, a client could evade its quota by
-        // reconnecting instead of waiting for the throttle to end.
+        // As in Kafka, return the throttle time and no records. If the response had records, a
+        // client could evade its quota by reconnecting instead of waiting for the throttle to end.
         let response = FetchResponse {
             session_id: visit.map_or(0, |_| fetch.session.session_id),
             ..FetchResponse::default()
@@ -153,8 +163,8 @@ pub(crate) fn start_fetch(cx: Context, body: Body) -> Reply {
     }
     let room = &cx.broker.last_fetches;
     let visit = visit.unwrap_or_else(|| learned.last_fetch.start_full_fetch(room, &fetch.session));
-    // The requested partitions have been copied into the session state (`visit`). Free the request's lists, because the fetch may wait for
-    // a long time.
+    // The requested partitions have been copied into the session state (`visit`). Free the
+    // request's lists, because the fetch may wait for a long time.
     (fetch.session.partitions, fetch.session.forgotten) = (Vec::new(), Vec::new());
     let mut admitted = AdmittedFetch {
         fetch,
@@ -170,8 +180,9 @@ pub(crate) fn start_fetch(cx: Context, body: Body) -> Reply {
     if !is_behind || *cx.broker.applied.borrow() >= admitted.metadata_version {
         return serve_in_order(cx, admitted);
     }
-    // Record a follower's fetch offsets before waiting for this broker to apply the metadata. Otherwise they could be lost: during the
-    // wait, the response to an earlier fetch may mark the partitions as fully read, and this fetch would then skip them.
+    // Record a follower's fetch offsets before waiting for this broker to apply the metadata.
+    // Otherwise they could be lost: during the wait, the response to an earlier fetch may mark the
+    // partitions as fully read, and this fetch would then skip them.
     read::report_follower_progress(&admitted);
     Reply::waiting(async move {
         partitions::await_metadata_applied(&cx.broker, admitted.metadata_version).await;
@@ -194,8 +205,9 @@ fn lock_session_cache(cx: &Context) -> MutexGuard<'_, SessionCache> {
     sessions
 }
 
-/// Records a follower's fetch offsets as its acknowledgements. Then serves the fetch, once the session's earlier fetches are answered and
-/// the follower's limit on bytes in flight allows a response.
+/// Records a follower's fetch offsets as its acknowledgements. Then serves the fetch, once the
+/// session's earlier fetches are answered and the follower's limit on bytes in flight allows a
+/// response.
 fn serve_in_order(cx: Context, admitted: AdmittedFetch) -> Reply {
     read::report_follower_progress(&admitted);
     if admitted.fetch.session.grant.is_none() || admitted.visit.may_read_now() {
@@ -205,8 +217,8 @@ fn serve_in_order(cx: Context, admitted: AdmittedFetch) -> Reply {
     }
 }
 
-/// Reads the partitions, and then either responds or waits for more records. The read continues asynchronously if it needs the disk or is
-/// too large to do without yielding.
+/// Reads the partitions, and then either responds or waits for more records. The read continues
+/// asynchronously if it needs the disk or is too large to do without yielding.
 fn serve_now(cx: Context, mut admitted: AdmittedFetch) -> Reply {
     let mut results = FetchResults::new(&admitted);
     let progress = steps::read_on_connection_thread(&cx, &admitted, &mut results);
@@ -219,8 +231,9 @@ fn serve_now(cx: Context, mut admitted: AdmittedFetch) -> Reply {
     })
 }
 
-/// Makes the fetch wait in the purgatory for more records. Responds at once instead if the purgatory is full, or if the fetch need not
-/// wait, for example because it already has `min_bytes`.
+/// Makes the fetch wait in the purgatory for more records. Responds at once instead if the
+/// purgatory is full, or if the fetch need not wait, for example because it already has
+/// `min_bytes`.
 fn answer_or_park(cx: Context, admitted: AdmittedFetch, results: FetchResults) -> Reply {
     if results.should_respond_now(&admitted.fetch) {
         return answer(&cx, &admitted, results);
@@ -315,8 +328,8 @@ fn decode_fetch(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
     })
 }
 
-/// Returns the topic's id or name, depending on the request's version. For a known topic, reuses the metadata's copy of the name to
-/// avoid an allocation.
+/// Returns the topic's id or name, depending on the request's version. For a known topic, reuses
+/// the metadata's copy of the name to avoid an allocation.
 fn topic_key(cx: &Context, image: &MetadataImage, name: &str, id: Uuid) -> TopicKey {
     if cx.version >= FIRST_VERSION_WITH_TOPIC_IDS {
         return TopicKey::Id(TopicId::new(id));

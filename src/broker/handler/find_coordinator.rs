@@ -2,8 +2,9 @@
 //!
 //! An authorized request tries to create the coordinator's internal topic if it is missing.
 //!
-//! If the cluster needs an upgrade to support transactions, a request for a transaction coordinator gets an authorization error. That
-//! error makes clients fail at once instead of retrying until they time out.
+//! If the cluster needs an upgrade to support transactions, a request for a transaction coordinator
+//! gets an authorization error. That error makes clients fail at once instead of retrying until
+//! they time out.
 
 use std::borrow::Cow;
 
@@ -22,7 +23,8 @@ use crate::transactions;
 
 /// The first version in which a request can name several keys.
 const FIRST_VERSION_WITH_MULTIPLE_KEYS: i16 = 4;
-/// The values of the request's `key_type`, which says whether the keys are group ids or transactional ids.
+/// The values of the request's `key_type`, which says whether the keys are group ids or
+/// transactional ids.
 const GROUP_KEY_TYPE: i8 = 0;
 const TRANSACTION_KEY_TYPE: i8 = 1;
 
@@ -76,8 +78,9 @@ fn locate_coordinator<'r>(
     key_type: i8,
     key: Cow<'r, str>,
 ) -> Coordinator<'r> {
-    // If the feature level is too low for transactions, return an authorization error, which clients treat as fatal. A new cluster has no
-    // feature level until all of its initial nodes have registered. It must not return that error, so `needs_upgrade_for` is false then.
+    // If the feature level is too low for transactions, return an authorization error, which
+    // clients treat as fatal. A new cluster has no feature level until all of its initial nodes
+    // have registered. It must not return that error, so `needs_upgrade_for` is false then.
     let is_level_too_low =
         key_type == TRANSACTION_KEY_TYPE && image.needs_upgrade_for(Feature::Transactions);
     let located = match key_type {

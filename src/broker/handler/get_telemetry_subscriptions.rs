@@ -1,4 +1,5 @@
-//! `GetTelemetrySubscriptions`: tells a client which metrics to push and how often, and assigns it an instance id if it has none.
+//! `GetTelemetrySubscriptions`: tells a client which metrics to push and how often, and assigns it
+//! an instance id if it has none.
 
 use ottla_wire::messages::get_telemetry_subscriptions::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
@@ -8,7 +9,8 @@ use uuid::Uuid;
 use crate::context::Context;
 use crate::handler::telemetry::identify_client;
 
-/// The ids of zstd, lz4, gzip and snappy, in order of preference. A client uses the first codec that it supports.
+/// The ids of zstd, lz4, gzip and snappy, in order of preference. A client uses the first codec
+/// that it supports.
 const COMPRESSION_TYPES: [i8; 4] = [4, 3, 1, 2];
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]

@@ -1,4 +1,5 @@
-//! Helpers for the group APIs: authorization, calls to the coordinator, and conversions of request fields and errors.
+//! Helpers for the group APIs: authorization, calls to the coordinator, and conversions of request
+//! fields and errors.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -17,14 +18,16 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::read_only;
 
-/// Sends a request to the group's coordinator and waits for the answer. The caller must have authorized the client.
+/// Sends a request to the group's coordinator and waits for the answer. The caller must have
+/// authorized the client.
 pub(super) async fn ask_coordinator<Q: Question>(
     cx: &Context,
     group: &str,
     question: Q,
 ) -> Result<Q::Answer, GroupError> {
     let answer = submit_to_coordinator(cx, group, question).answer().await;
-    // Log a `TooLarge` error for the operator, because most responses of the group APIs have no field for an error message.
+    // Log a `TooLarge` error for the operator, because most responses of the group APIs have no
+    // field for an error message.
     if let Err(error @ GroupError::TooLarge) = &answer {
         tracing::warn!(peer = %cx.connection.peer, group = %shortened(group), api = %cx.api, "a request was refused: {error}");
     }
@@ -34,7 +37,8 @@ pub(super) async fn ask_coordinator<Q: Question>(
     })
 }
 
-/// Submits a request to the group's coordinator without waiting, so that the caller can have several requests in flight.
+/// Submits a request to the group's coordinator without waiting, so that the caller can have
+/// several requests in flight.
 pub(super) fn submit_to_coordinator<Q: Question>(
     cx: &Context,
     group: &str,
@@ -49,7 +53,8 @@ pub(super) fn submit_to_coordinator<Q: Question>(
     }
 }
 
-/// Returns the group's partition of `__consumer_offsets`, or `None` if that topic does not exist yet.
+/// Returns the group's partition of `__consumer_offsets`, or `None` if that topic does not exist
+/// yet.
 pub(super) fn offsets_topic_partition(cx: &Context, group: &str) -> Option<PartitionIndex> {
     let (partition, _) = cx
         .broker
@@ -67,7 +72,8 @@ pub(super) fn check_member_access(cx: &Context, group: &str) -> Result<GroupId, 
     Ok(GroupId::from(group))
 }
 
-/// Authorizes `operation` on the group. Also refuses the request if the cluster's read-only mode forbids it.
+/// Authorizes `operation` on the group. Also refuses the request if the cluster's read-only mode
+/// forbids it.
 pub(super) fn check_access(
     cx: &Context,
     operation: Operation,
@@ -79,7 +85,8 @@ pub(super) fn check_access(
     read_only::arrival_error(cx, &cx.broker.metadata.load()).map_or(Ok(()), Err)
 }
 
-/// Bundles the member id, group instance id and generation from a request, for the coordinator to verify.
+/// Bundles the member id, group instance id and generation from a request, for the coordinator to
+/// verify.
 pub(super) fn member_identity(member: &str, instance: Option<&str>, generation: i32) -> Identity {
     Identity {
         member: member.into(),
@@ -88,7 +95,8 @@ pub(super) fn member_identity(member: &str, instance: Option<&str>, generation: 
     }
 }
 
-/// The client id and host to record for a group member. As in Kafka, the host is an IP address with a leading slash.
+/// The client id and host to record for a group member. As in Kafka, the host is an IP address with
+/// a leading slash.
 pub(super) fn client_id_and_host(cx: &Context) -> Client {
     Client {
         id: cx.client_id.as_deref().unwrap_or_default().into(),
@@ -102,7 +110,8 @@ pub(super) fn error_code_of(result: &Result<(), GroupError>) -> ErrorCode {
         .map_or_else(ToErrorCode::code, |()| ErrorCode::None)
 }
 
-/// Returns an error message that names the group. Common errors use Kafka's exact wording, so that operators can search for the text.
+/// Returns an error message that names the group. Common errors use Kafka's exact wording, so that
+/// operators can search for the text.
 pub(super) fn error_message(group: &str, error: &GroupError) -> String {
     let group = shortened(group);
     match error {
@@ -115,7 +124,8 @@ pub(super) fn error_message(group: &str, error: &GroupError) -> String {
     }
 }
 
-/// Removes duplicate group ids and keeps the order. Otherwise a request could inflate its response by naming a large group many times.
+/// Removes duplicate group ids and keeps the order. Otherwise a request could inflate its response
+/// by naming a large group many times.
 pub(super) fn distinct_ids(mut names: Vec<Cow<'_, str>>) -> Vec<Cow<'_, str>> {
     let mut seen = BTreeSet::new();
     names.retain(|name| seen.insert(name.clone()));

@@ -32,8 +32,9 @@ async fn send_heartbeat_to_coordinator(
         ),
     };
     match group::ask_coordinator(cx, &request.group_id, heartbeat).await {
-        // As in Kafka, a heartbeat succeeds while the coordinator is loading, because most clients would abandon their session after an
-        // error. This is safe: the member's session timeout restarts once the group is loaded.
+        // As in Kafka, a heartbeat succeeds while the coordinator is loading, because most clients
+        // would abandon their session after an error. This is safe: the member's session timeout
+        // restarts once the group is loaded.
         Ok(()) | Err(GroupError::LoadInProgress) => Ok(()),
         Err(error) => Err(error.code()),
     }

@@ -1,4 +1,5 @@
-//! `IncrementalAlterConfigs`: changes individual config keys, and leaves the other keys as they are.
+//! `IncrementalAlterConfigs`: changes individual config keys, and leaves the other keys as they
+//! are.
 
 use std::borrow::Cow;
 
@@ -47,7 +48,8 @@ pub(crate) async fn handle<'r>(
 /// The error code and the error message for one resource.
 pub(super) type ErrorCodeAndMessage = (ErrorCode, Option<Cow<'static, str>>);
 
-/// Sends the `Ok` entries of `checked` to the controller. Returns one result for each entry, in order. An `Err` entry is returned as it is.
+/// Sends the `Ok` entries of `checked` to the controller. Returns one result for each entry, in
+/// order. An `Err` entry is returned as it is.
 pub(super) async fn submit_valid_changes(
     cx: &Context,
     checked: Vec<Result<AlterResource, ErrorCodeAndMessage>>,
@@ -102,7 +104,8 @@ async fn send_changes_to_controller(
     }
 }
 
-/// Returns the broker config keys in `change` that ottla stores but ignores. Keys that `change` deletes are left out.
+/// Returns the broker config keys in `change` that ottla stores but ignores. Keys that `change`
+/// deletes are left out.
 fn broker_configs_without_effect(change: &AlterResource) -> Vec<&'static str> {
     let names: Vec<_> = match (&change.resource, &change.change) {
         (NamedResource::Broker(_), ConfigChange::Incremental(ops)) => {
@@ -120,7 +123,8 @@ fn broker_configs_without_effect(change: &AlterResource) -> Vec<&'static str> {
         .collect()
 }
 
-/// Whether the request changes only loggers. The receiving broker handles such a request without the controller.
+/// Whether the request changes only loggers. The receiving broker handles such a request without
+/// the controller.
 pub(crate) fn changes_only_loggers(cx: &Context, body: &Body) -> bool {
     let request = IncrementalAlterConfigsRequest::decode(&mut body.reader(), cx.version);
     request.is_ok_and(|request| {
@@ -129,10 +133,11 @@ pub(crate) fn changes_only_loggers(cx: &Context, body: &Body) -> bool {
     })
 }
 
-/// Authorizes and parses the change to one resource. Returns `Ok` with the change if it must be sent to the controller, and `Err` with the
-/// result for the client if not.
+/// Authorizes and parses the change to one resource. Returns `Ok` with the change if it must be
+/// sent to the controller, and `Err` with the result for the client if not.
 ///
-/// `Err` need not be a failure. This function applies a change of loggers itself, and reports its success as `Err` with `ErrorCode::None`.
+/// `Err` need not be a failure. This function applies a change of loggers itself, and reports its
+/// success as `Err` with `ErrorCode::None`.
 fn parse_change_or_alter_loggers(
     cx: &Context,
     resource: &AlterConfigsResource<'_>,

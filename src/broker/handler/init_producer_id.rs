@@ -1,5 +1,6 @@
-//! `InitProducerId`: returns a producer id and epoch. An idempotent producer gets a new id from the range that the controller has allocated
-//! to this broker. A transactional producer gets its id and next epoch from the transaction coordinator.
+//! `InitProducerId`: returns a producer id and epoch. An idempotent producer gets a new id from the
+//! range that the controller has allocated to this broker. A transactional producer gets its id and
+//! next epoch from the transaction coordinator.
 
 use ottla_coordinator::transaction::request::{self, Answer, Init};
 use ottla_coordinator::transaction::state::Producer;
@@ -43,7 +44,8 @@ async fn init_producer(
         (id, epoch) => Some(Producer { id, epoch }),
     };
     let Some(id) = &request.transactional_id else {
-        // A producer without a transactional id always gets a new producer id, even if it has sent its current id.
+        // A producer without a transactional id always gets a new producer id, even if it has sent
+        // its current id.
         let id = cx.broker.next_producer_id().await.map_err(|error| {
             tracing::warn!(
                 error = error.message,
@@ -73,8 +75,8 @@ async fn init_producer(
     }
 }
 
-/// Replaces an error from the controller, which producers would not expect, with the retriable `COORDINATOR_LOAD_IN_PROGRESS`. Only
-/// `UNKNOWN_SERVER_ERROR` is returned unchanged.
+/// Replaces an error from the controller, which producers would not expect, with the retriable
+/// `COORDINATOR_LOAD_IN_PROGRESS`. Only `UNKNOWN_SERVER_ERROR` is returned unchanged.
 fn to_retriable_code(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::UnknownServerError => code,

@@ -1,4 +1,5 @@
-//! `InspectSharePartitions`: a share group's coordinator asks for the group's state in the partitions that this broker leads.
+//! `InspectSharePartitions`: a share group's coordinator asks for the group's state in the
+//! partitions that this broker leads.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::inspect_share_partitions::{

@@ -1,5 +1,5 @@
-//! `JoinGroup`: adds a member that uses the classic protocol to a group. While a classic group rebalances, a successful response waits
-//! until the join phase has ended.
+//! `JoinGroup`: adds a member that uses the classic protocol to a group. While a classic group
+//! rebalances, a successful response waits until the join phase has ended.
 
 use std::time::Duration;
 
@@ -17,12 +17,15 @@ use super::group;
 use crate::ToErrorCode as _;
 use crate::context::Context;
 
-/// A generated member id starts with the group instance id or client id, truncated to this many bytes. Kafka's clients limit an instance id
-/// to 249 characters, so their instance ids are not truncated.
+/// A generated member id starts with the group instance id or client id, truncated to this many
+/// bytes. Kafka's clients limit an instance id to 249 characters, so their instance ids are not
+/// truncated.
 const MEMBER_ID_PREFIX_BYTES_MAX: usize = 255;
-/// The first version with a rebalance timeout. Earlier versions use the session timeout instead (KAFKA-8653).
+/// The first version with a rebalance timeout. Earlier versions use the session timeout instead
+/// (KAFKA-8653).
 const FIRST_VERSION_WITH_REBALANCE_TIMEOUT: i16 = 1;
-/// The first version in which a new member without an instance id receives its member id, and must then join again with it (KIP-394).
+/// The first version in which a new member without an instance id receives its member id, and must
+/// then join again with it (KIP-394).
 const FIRST_VERSION_WITH_MEMBER_ID_REQUIRED: i16 = 4;
 /// The first version that sends a missing protocol name as null instead of as an empty string.
 const FIRST_VERSION_WITH_NULLABLE_PROTOCOL_NAME: i16 = 7;
@@ -66,13 +69,13 @@ pub(crate) async fn handle<'r>(
     match group::ask_coordinator(cx, &request.group_id, join).await {
         Ok(joined) => success_response(joined),
         Err(error @ GroupError::MemberIdRequired) => error_response(cx, new_member, error.code()),
-        // The group's state would be too large to store. Return `GROUP_MAX_SIZE_REACHED`, because clients expect that code in a `JoinGroup`
-        // response and report it to the application.
+        // The group's state would be too large to store. Return `GROUP_MAX_SIZE_REACHED`, because
+        // clients expect that code in a `JoinGroup` response and report it to the application.
         Err(GroupError::TooLarge) => {
             error_response(cx, String::new(), ErrorCode::GroupMaxSizeReached)
         }
-        // As in Kafka, the response repeats the request's member id after these four errors. The last arm leaves the id empty for other
-        // errors.
+        // As in Kafka, the response repeats the request's member id after these four errors. The
+        // last arm leaves the id empty for other errors.
         Err(
             error @ (GroupError::InvalidSessionTimeout
             | GroupError::InconsistentGroupProtocol
@@ -83,7 +86,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Truncates a client id or group instance id for use as the start of a member id. The whole member id must fit into a protocol string.
+/// Truncates a client id or group instance id for use as the start of a member id. The whole member
+/// id must fit into a protocol string.
 fn member_id_prefix(name: &str) -> &str {
     let end = name.floor_char_boundary(MEMBER_ID_PREFIX_BYTES_MAX);
     name.get(..end).unwrap_or(name)

@@ -1,4 +1,5 @@
-//! Helpers for the APIs that change kept topics, which are deleted topics that can still be restored.
+//! Helpers for the APIs that change kept topics, which are deleted topics that can still be
+//! restored.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -18,20 +19,22 @@ pub(super) fn code_and_message(error: &KeptTopicError) -> CodeAndMessage {
     (error.code(), Some(error.to_string().into()))
 }
 
-/// Returns the former name of a deleted topic that can still be restored. The ACLs on that name decide who may restore or purge the topic.
+/// Returns the former name of a deleted topic that can still be restored. The ACLs on that name
+/// decide who may restore or purge the topic.
 pub(super) fn deleted_topic_name(cx: &Context, id: TopicId) -> Option<Arc<str>> {
     let image = cx.broker.metadata.load();
     Some(image.deletions().kept(id)?.name().clone())
 }
 
-/// Sends `change` to the controller. On success, waits a limited time for this node to apply the resulting metadata to its replicas.
+/// Sends `change` to the controller. On success, waits a limited time for this node to apply the
+/// resulting metadata to its replicas.
 pub(super) async fn ask_controller_to_alter_deleted_topic(
     cx: &Context,
     timeout_ms: i32,
     change: AlterKeptTopics,
 ) -> CodeAndMessage {
-    // If the feature level is too low for restoring deleted topics, refuse the request here. At such a level, brokers do not forward these
-    // requests to the controller.
+    // If the feature level is too low for restoring deleted topics, refuse the request here. At
+    // such a level, brokers do not forward these requests to the controller.
     if !cx.broker.metadata.load().supports(Feature::KeptTopics) {
         return code_and_message(&KeptTopicError::NotKept);
     }

@@ -1,4 +1,5 @@
-//! `ListConfigResources`: lists the config resources of the requested types. Version 0 lists only client metrics subscriptions.
+//! `ListConfigResources`: lists the config resources of the requested types. Version 0 lists only
+//! client metrics subscriptions.
 
 use ottla_controller::command::LOGGERS;
 use ottla_metadata::{ConfigResource as Of, MetadataImage};

@@ -37,9 +37,11 @@ pub(crate) async fn handle(
                     })
                     .map(|one| group_response(&one)),
             ),
-            // Another broker now leads this partition of `__consumer_offsets`, and lists its groups.
+            // Another broker now leads this partition of `__consumer_offsets`, and lists its
+            // groups.
             Err(GroupError::NotCoordinator) => {}
-            // Fail the whole request, because the client would mistake a partial list for a complete one.
+            // Fail the whole request, because the client would mistake a partial list for a
+            // complete one.
             Err(error) => {
                 return ListGroupsResponse {
                     error_code: error.code(),

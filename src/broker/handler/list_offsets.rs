@@ -1,7 +1,9 @@
-//! `ListOffsets`: looks up a partition's first offset, its end offset, or the offset for a timestamp.
+//! `ListOffsets`: looks up a partition's first offset, its end offset, or the offset for a
+//! timestamp.
 //!
-//! A new leader reports no end offset to consumers until its high watermark has reached the start of its epoch. Until then, the offset
-//! could be lower than one that the previous leader reported, and a consumer that reset to it would move backwards (KIP-207).
+//! A new leader reports no end offset to consumers until its high watermark has reached the start
+//! of its epoch. Until then, the offset could be lower than one that the previous leader reported,
+//! and a consumer that reset to it would move backwards (KIP-207).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,11 +24,13 @@ use crate::context::Context;
 use crate::partitions::{self, TopicNameOrId};
 
 const CONSUMER_REPLICA_ID: i32 = -1;
-/// The replica id that debugging tools send. Followers, and not just the leader, answer a request with this id.
+/// The replica id that debugging tools send. Followers, and not just the leader, answer a request
+/// with this id.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 const READ_COMMITTED: i8 = 1;
 
-/// The maximum number of partitions that one request looks up concurrently. A lookup may wait for the disk or the object store.
+/// The maximum number of partitions that one request looks up concurrently. A lookup may wait for
+/// the disk or the object store.
 const CONCURRENT_LOOKUPS_MAX: usize = 16;
 /// The first version whose clients understand `OFFSET_NOT_AVAILABLE`.
 const FIRST_VERSION_WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
@@ -47,7 +51,8 @@ enum OffsetSpec {
 }
 
 impl OffsetSpec {
-    /// Parses the timestamp field. Returns `None` for a special value that this version does not define.
+    /// Parses the timestamp field. Returns `None` for a special value that this version does not
+    /// define.
     fn from_timestamp(timestamp: i64, version: i16) -> Option<Self> {
         let (wanted, since) = match timestamp {
             0.. => (Self::At(WallMillis::from_millis(timestamp)), 1),
@@ -179,9 +184,9 @@ async fn find_offset(
         UpperBound::HighWatermark => led.high_watermark(),
         UpperBound::LastStable => led.last_stable_offset(),
     };
-    // Report the log's last epoch instead of the partition's current leader epoch. The two differ in a mirrored log, whose
-    // batches keep the lower epochs of the source cluster. Clients order positions by epoch, so the reported epoch must not
-    // exceed that of the next batch.
+    // Report the log's last epoch instead of the partition's current leader epoch. The two differ
+    // in a mirrored log, whose batches keep the lower epochs of the source cluster. Clients order
+    // positions by epoch, so the reported epoch must not exceed that of the next batch.
     let found = look_up_in_log(
         cx,
         &replica,
@@ -192,8 +197,9 @@ async fn find_offset(
         deadline,
     )
     .await?;
-    // KIP-207: a new leader's high watermark may be below an end offset that the previous leader has reported. Until the high watermark
-    // reaches the start of this leader epoch, a consumer therefore gets a retriable error instead of the end offset.
+    // KIP-207: a new leader's high watermark may be below an end offset that the previous leader
+    // has reported. Until the high watermark reaches the start of this leader epoch, a consumer
+    // therefore gets a retriable error instead of the end offset.
     let is_vouched = matches!(upper_bound, UpperBound::LocalLogEnd | UpperBound::LogEnd)
         || led.high_watermark() >= led.state.epoch_start;
     let is_beyond = found.is_none_or(|hit| hit.offset >= end);
@@ -235,8 +241,8 @@ async fn look_up_in_log(
     let key = replica.key();
     let remote = &cx.broker.remote;
     let start = remote.log_start(key, log);
-    // Look up an offset's leader epoch in the local log only. If the record is only in the object store, its epoch is reported as
-    // unknown, so that the request need not wait for a download.
+    // Look up an offset's leader epoch in the local log only. If the record is only in the object
+    // store, its epoch is reported as unknown, so that the request need not wait for a download.
     let at_offset = |offset| at(offset, log.epoch_at(offset));
     let uploaded = remote.log(key).filter(|it| it.manifest.is_some());
     let uploaded = uploaded.and_then(|it| {

@@ -17,7 +17,8 @@ use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, permits};
 use crate::context::Context;
 
-/// State names that Kafka accepts in a filter, although no listed transaction is ever in these states.
+/// State names that Kafka accepts in a filter, although no listed transaction is ever in these
+/// states.
 const VALID_STATES_THAT_NEVER_MATCH: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(crate) async fn handle<'r>(
@@ -103,8 +104,9 @@ async fn list_transactions_in_partition(
         {
             Ok(Ok(Answer::Page(listed, next))) => (listed, next),
             Ok(other) => unreachable!("an answer to another question: {other:?}"),
-            // The metadata say that this broker leads the partition, but the local transaction coordinator does not serve the partition.
-            // Make the client retry, because the list could be incomplete.
+            // The metadata say that this broker leads the partition, but the local transaction
+            // coordinator does not serve the partition. Make the client retry, because the list
+            // could be incomplete.
             Err(Unserved::NotCoordinator) => return Err(ErrorCode::CoordinatorLoadInProgress),
             Err(why) => return Err(TxnError::from(why).code()),
         };

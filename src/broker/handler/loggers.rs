@@ -1,4 +1,5 @@
-//! Exposes this broker's log levels as configs. A client can read and change only the levels of the broker that it is connected to.
+//! Exposes this broker's log levels as configs. A client can read and change only the levels of the
+//! broker that it is connected to.
 
 use std::borrow::Cow;
 
@@ -13,7 +14,8 @@ use crate::context::Context;
 
 type Refusal = (ErrorCode, Option<Cow<'static, str>>);
 
-/// Returns one config entry per logger, with the log level as its value. Fails if `broker` is not this broker's id.
+/// Returns one config entry per logger, with the log level as its value. Fails if `broker` is not
+/// this broker's id.
 pub(super) fn levels_as_config_entries(
     cx: &Context,
     broker: &str,

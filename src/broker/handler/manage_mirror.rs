@@ -15,7 +15,8 @@ pub(crate) async fn handle<'r>(
         action: request.action.into_owned(),
         order: request.order.into_owned(),
     };
-    // Require the same permission as `CreateAcls` (`Alter` on the cluster), because a mirror can create ACLs.
+    // Require the same permission as `CreateAcls` (`Alter` on the cluster), because a mirror can
+    // create ACLs.
     let (error_code, error_message, receipt) = call_mirror_task(cx, Operation::Alter, asked).await;
     ManageMirrorResponse {
         throttle_time_ms: 0,

@@ -1,4 +1,5 @@
-//! `ManageRemote`: an operator starts a backup, or a sweep that deletes unneeded objects from the object store.
+//! `ManageRemote`: an operator starts a backup, or a sweep that deletes unneeded objects from the
+//! object store.
 
 use ottla_wire::messages::manage_remote::{ManageRemoteRequest, ManageRemoteResponse};
 

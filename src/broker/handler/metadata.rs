@@ -1,8 +1,11 @@
-//! `Metadata`: describes brokers, topics and leaders. Brokers are listed with their addresses on the listener that received the request.
+//! `Metadata`: describes brokers, topics and leaders. Brokers are listed with their addresses on
+//! the listener that received the request.
 //!
-//! If the client and the cluster allow it, the handler first creates missing topics, so that the response already includes them.
+//! If the client and the cluster allow it, the handler first creates missing topics, so that the
+//! response already includes them.
 //!
-//! Many clients ask for all topics, so that response is cached in encoded form until the metadata change.
+//! Many clients ask for all topics, so that response is cached in encoded form until the metadata
+//! change.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -36,21 +39,27 @@ use crate::partitions::{TopicNameOrId, is_advertised_to_clients};
 use crate::registry;
 use crate::reply::{CloseReason, Reply};
 
-/// The first version in which an empty list selects no topics. Version 0 has no null list, and uses the empty list for all topics.
+/// The first version in which an empty list selects no topics. Version 0 has no null list, and uses
+/// the empty list for all topics.
 const FIRST_VERSION_WHERE_EMPTY_MEANS_NO_TOPICS: i16 = 1;
-/// The first version whose response starts with a throttle time. That field differs between clients, so it cannot come from the cache.
+/// The first version whose response starts with a throttle time. That field differs between
+/// clients, so it cannot come from the cache.
 const FIRST_VERSION_WITH_THROTTLE_TIME: i16 = 3;
 /// The first version that distinguishes a missing listener from a missing leader.
 const FIRST_VERSION_WITH_LISTENER_NOT_FOUND: i16 = 6;
-/// The first version whose requests have a field for topic ids. In versions 10 and 11 the field exists, but using it is an error.
+/// The first version whose requests have a field for topic ids. In versions 10 and 11 the field
+/// exists, but using it is an error.
 const FIRST_VERSION_WITH_TOPIC_ID_FIELD: i16 = 10;
 const FIRST_VERSION_WITH_LOOKUP_BY_TOPIC_ID: i16 = 12;
 
-/// If the cluster has more topics than this, the response for all topics is built on another thread, so that it delays no connections.
+/// If the cluster has more topics than this, the response for all topics is built on another
+/// thread, so that it delays no connections.
 const TOPIC_COUNT_OFFLOAD_THRESHOLD: usize = 200;
-/// A response with more partitions than this is built on another thread. On the connection's thread, it would delay other connections.
+/// A response with more partitions than this is built on another thread. On the connection's
+/// thread, it would delay other connections.
 const PARTITION_COUNT_OFFLOAD_THRESHOLD: usize = 2000;
-/// The maximum number of cached responses. Clients need different responses if, for example, they use different API versions.
+/// The maximum number of cached responses. Clients need different responses if, for example, they
+/// use different API versions.
 const CACHED_RESPONSES_MAX: usize = 16;
 
 /// A cache of the encoded responses to requests for all topics.
@@ -66,7 +75,8 @@ struct ResponseCacheKey {
     listener: Arc<str>,
     /// The client's principal and address, if there is an authorizer. ACLs can match on both.
     caller: Option<(Arc<str>, IpAddr)>,
-    /// Whether the response includes the authorized operations for topics and for the cluster, respectively.
+    /// Whether the response includes the authorized operations for topics and for the cluster,
+    /// respectively.
     with_operations: (bool, bool),
 }
 
@@ -87,8 +97,8 @@ impl AllTopicsCache {
     }
 }
 
-/// If the request asks for all topics, returns the cache slot for its response. The slot is empty if that response has not been built
-/// yet. Returns `None` for any other request.
+/// If the request asks for all topics, returns the cache slot for its response. The slot is empty
+/// if that response has not been built yet. Returns `None` for any other request.
 pub(crate) fn all_topics_cache_slot(cx: &Context, body: &Body) -> Option<CachedResponse> {
     let request = MetadataRequest::decode(&mut body.reader(), cx.version).ok()?;
     let with_operations = (
@@ -113,7 +123,8 @@ pub(crate) fn all_topics_cache_slot(cx: &Context, body: &Body) -> Option<CachedR
     }))
 }
 
-/// Whether the response is large and not cached yet. Such a response must not be built on the connection's thread.
+/// Whether the response is large and not cached yet. Such a response must not be built on the
+/// connection's thread.
 pub(crate) fn is_expensive_to_answer(cx: &Context, body: &Body) -> bool {
     let image = cx.broker.metadata.load();
     let topics = image.topics();
@@ -145,7 +156,8 @@ fn requested_partition_count(cx: &Context, body: &Body) -> usize {
     known.map(|topic| topic.partition_count()).sum()
 }
 
-/// Answers a request for all topics from the cache slot `made`, filling the slot first if it is empty.
+/// Answers a request for all topics from the cache slot `made`, filling the slot first if it is
+/// empty.
 pub(crate) fn answer_all_topics(cx: Context, body: Body, made: CachedResponse) -> Reply {
     let respond = |cx: &Context, made: &Result<Bytes, EncodeError>| match made {
         Ok(answer) if cx.version >= FIRST_VERSION_WITH_THROTTLE_TIME && !answer.is_empty() => cx
@@ -276,8 +288,9 @@ fn select_topics(
     TopicSelection::Some(wanted.filter(|topic| seen.insert(topic.clone())).collect())
 }
 
-/// Creates the missing topics if the client and the cluster both allow it. Returns creation and authorization errors by topic name.
-/// Invalid names, internal topics and topics that the client may not describe are skipped, as is the schema registry's own topic.
+/// Creates the missing topics if the client and the cluster both allow it. Returns creation and
+/// authorization errors by topic name. Invalid names, internal topics and topics that the client
+/// may not describe are skipped, as is the schema registry's own topic.
 async fn create_missing_topics(
     cx: &Context,
     wanted: &[RequestedTopic<'_>],
@@ -389,7 +402,8 @@ fn partition_response(
         (None, _) => ErrorCode::LeaderNotAvailable,
     };
     if cx.version == 0 {
-        // Leave out the replicas on dead brokers, because clients of version 0 assume that every listed replica is alive.
+        // Leave out the replicas on dead brokers, because clients of version 0 assume that every
+        // listed replica is alive.
         let is_named = |id: &i32| {
             let broker = BrokerId::from_wire(*id);
             broker.is_some_and(|broker| is_broker_alive(image, broker))
@@ -412,10 +426,11 @@ fn partition_response(
     }
 }
 
-/// Whether the response should still list the dead `broker`. It should if the broker was alive recently, and a partition in `named` has
-/// both a leader and an offline replica on that broker.
+/// Whether the response should still list the dead `broker`. It should if the broker was alive
+/// recently, and a partition in `named` has both a leader and an offline replica on that broker.
 ///
-/// The dead broker may be that partition's old leader, and librdkafka switches to a new leader sooner if the old one is still listed.
+/// The dead broker may be that partition's old leader, and librdkafka switches to a new leader
+/// sooner if the old one is still listed.
 fn should_list_dead_broker(
     cx: &Context,
     broker: BrokerId,
@@ -435,7 +450,8 @@ fn cluster_response(
     let is_live = |broker: &BrokerImage| {
         is_advertised_to_clients(broker) && broker.endpoint(listener).is_some()
     };
-    // If no broker is live, this broker lists itself even if fenced. An empty list would make the client forget the brokers that it knew.
+    // If no broker is live, this broker lists itself even if fenced. An empty list would make the
+    // client forget the brokers that it knew.
     let is_nobody_live = !image.brokers().iter().any(|broker| is_live(broker));
     let shown = image.brokers().iter().filter(|broker| {
         is_live(broker)

@@ -51,7 +51,8 @@ pub(super) fn find_replica(
     replica.ok_or(ErrorCode::NotLeaderOrFollower)
 }
 
-/// The error code for a replica that cannot serve a request: `KAFKA_STORAGE_ERROR` if it is offline, else `REPLICA_NOT_AVAILABLE`.
+/// The error code for a replica that cannot serve a request: `KAFKA_STORAGE_ERROR` if it is
+/// offline, else `REPLICA_NOT_AVAILABLE`.
 pub(super) fn unavailable_error_code(replica: &Replica) -> ErrorCode {
     match **replica.view() {
         View::Refused(Refusal::Offline) => ErrorCode::KafkaStorageError,

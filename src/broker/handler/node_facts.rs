@@ -1,5 +1,6 @@
-//! Reports a node's diagnostics, problems and recent history, as an ottla-specific `DescribeConfigs` resource.
-//! Commands such as `ottla doctor` and `ottla cluster health` read this resource.
+//! Reports a node's diagnostics, problems and recent history, as an ottla-specific
+//! `DescribeConfigs` resource. Commands such as `ottla doctor` and `ottla cluster health` read this
+//! resource.
 
 mod fsync;
 mod history;
@@ -102,7 +103,8 @@ fn exposure(broker: &Broker) -> Exposure {
     exposures.max().unwrap_or(Exposure::Local)
 }
 
-/// Resolves the inter-broker host names of the other brokers, and returns the names that fail to resolve.
+/// Resolves the inter-broker host names of the other brokers, and returns the names that fail to
+/// resolve.
 async fn find_unresolvable_broker_hosts(broker: &Broker) -> Vec<Unresolved> {
     let image = broker.metadata.image();
     let mut lookups = JoinSet::new();

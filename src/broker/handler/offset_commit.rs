@@ -1,7 +1,8 @@
 //! `OffsetCommit`: stores a group's committed offsets.
 //!
-//! The handler refuses unknown and unauthorized partitions individually, and sends the remaining offsets to the group coordinator.
-//! The coordinator can refuse the whole commit, or a single offset, for example because its metadata string is too long.
+//! The handler refuses unknown and unauthorized partitions individually, and sends the remaining
+//! offsets to the group coordinator. The coordinator can refuse the whole commit, or a single
+//! offset, for example because its metadata string is too long.
 
 use std::time::Duration;
 
@@ -59,7 +60,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Checks one topic's partitions, and adds the valid offsets to `offsets`. Returns the topic's response with the errors found so far.
+/// Checks one topic's partitions, and adds the valid offsets to `offsets`. Returns the topic's
+/// response with the errors found so far.
 fn check_and_collect_offsets<'r>(
     cx: &Context,
     image: &MetadataImage,

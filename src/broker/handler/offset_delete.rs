@@ -75,7 +75,8 @@ async fn delete_offsets<'r>(
     Ok(topics)
 }
 
-/// Returns the error for an unauthorized or unknown partition. Such a partition is not sent to the coordinator.
+/// Returns the error for an unauthorized or unknown partition. Such a partition is not sent to the
+/// coordinator.
 fn error_if_unauthorized_or_unknown(
     cx: &Context,
     topic: &str,

@@ -1,7 +1,7 @@
 //! `OffsetFetch`: returns the committed offsets of groups.
 //!
-//! A broker returns no offsets once it knows that its metadata are out of date. Another broker may have become the coordinator and
-//! acknowledged newer commits (invariant C2).
+//! A broker returns no offsets once it knows that its metadata are out of date. Another broker may
+//! have become the coordinator and acknowledged newer commits (invariant C2).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +22,8 @@ use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, authorize, permits};
 use crate::context::Context;
 
-/// The first version with an error code for the whole group. Earlier versions repeat the error for each partition.
+/// The first version with an error code for the whole group. Earlier versions repeat the error for
+/// each partition.
 const FIRST_VERSION_WITH_GROUP_LEVEL_ERROR: i16 = 2;
 /// The first version in which a request can name several groups.
 const FIRST_VERSION_WITH_MULTIPLE_GROUPS: i16 = 8;
@@ -37,7 +38,8 @@ pub(crate) async fn handle<'r>(
         let mut groups = Vec::with_capacity(request.groups.len());
         let mut listed = BTreeSet::new();
         for asked in request.groups {
-            // Skip a repeated request for all offsets of the same group. Otherwise a short request could cause a huge response.
+            // Skip a repeated request for all offsets of the same group. Otherwise a short request
+            // could cause a huge response.
             if asked.topics.is_none() && !listed.insert(asked.group_id.clone()) {
                 continue;
             }
@@ -79,7 +81,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Converts a topic's response to the format of the versions before `FIRST_VERSION_WITH_MULTIPLE_GROUPS`.
+/// Converts a topic's response to the format of the versions before
+/// `FIRST_VERSION_WITH_MULTIPLE_GROUPS`.
 fn to_legacy_topic(topic: OffsetFetchResponseTopics<'_>) -> OffsetFetchResponseTopic<'_> {
     let partitions = topic.partitions.into_iter();
     let partitions = partitions.map(|partition| OffsetFetchResponsePartition {
@@ -127,7 +130,8 @@ async fn fetch_group_offsets<'r>(
         of
     });
     let wants_all = of.is_none();
-    // The coordinator validates group membership only if the request has a member id or a member epoch.
+    // The coordinator validates group membership only if the request has a member id or a member
+    // epoch.
     let member = asked.member_id.as_deref().unwrap_or_default();
     let is_member = !member.is_empty() || asked.member_epoch >= 0;
     let by = is_member.then(|| group::member_identity(member, None, asked.member_epoch));
@@ -163,8 +167,9 @@ async fn fetch_from_coordinator(
     group: &str,
     fetch: FetchOffsets,
 ) -> Result<Vec<FetchedOffset>, GroupError> {
-    // Invariant C2: refuse the request if this broker's metadata are known to be out of date. A broker that merely cannot reach the
-    // controller keeps serving, because librdkafka does not retry a refused request.
+    // Invariant C2: refuse the request if this broker's metadata are known to be out of date. A
+    // broker that merely cannot reach the controller keeps serving, because librdkafka does not
+    // retry a refused request.
     cx.broker.contact.await_catch_up_after_pause().await;
     if cx.broker.contact.has_unapplied_fencing() {
         return Err(GroupError::NotCoordinator);
@@ -174,14 +179,15 @@ async fn fetch_from_coordinator(
     }
     match group::ask_coordinator(cx, group, fetch).await {
         Ok(fetched) => Ok(fetched.offsets),
-        // Consumers older than Kafka 3.9 treat `COORDINATOR_NOT_AVAILABLE` as fatal here (KAFKA-17267).
-        // Report `COORDINATOR_LOAD_IN_PROGRESS` instead, which makes them retry.
+        // Consumers older than Kafka 3.9 treat `COORDINATOR_NOT_AVAILABLE` as fatal here
+        // (KAFKA-17267). Report `COORDINATOR_LOAD_IN_PROGRESS` instead, which makes them retry.
         Err(GroupError::NotAvailable) => Err(GroupError::LoadInProgress),
         Err(error) => Err(error),
     }
 }
 
-/// Returns the topic's name. Fails if its id is unknown, or if the client may not describe the topic.
+/// Returns the topic's name. Fails if its id is unknown, or if the client may not describe the
+/// topic.
 fn authorized_topic_name(
     cx: &Context,
     topic: &OffsetFetchRequestTopics<'_>,
@@ -202,7 +208,8 @@ fn authorized_topic_name(
 
 /// Groups `offsets` by topic. `counts` lists the topics in order, each with its number of offsets.
 ///
-/// Topics that the client may not describe are left out. Versions that use topic ids also leave out deleted topics.
+/// Topics that the client may not describe are left out. Versions that use topic ids also leave out
+/// deleted topics.
 fn topic_responses(
     cx: &Context,
     counts: Vec<(Arc<str>, usize)>,

@@ -1,5 +1,6 @@
 //! `OffsetForLeaderEpoch`: returns the end offset of a leader epoch.
-//! Consumers and followers use this request to find the offset at which they have diverged from the leader's log.
+//! Consumers and followers use this request to find the offset at which they have diverged from the
+//! leader's log.
 
 use ottla_storage::LeaderEpoch;
 use ottla_wire::error_code::ErrorCode;
@@ -54,7 +55,8 @@ async fn find_epoch_end(
     let named = TopicNameOrId::Name(topic);
     let led = partitions::find_leader_view(cx, named, asked.partition, asked.current_leader_epoch)
         .await?;
-    // If the request has no epoch, or the lookup finds no end offset for it, report -1 rather than the log end offset.
+    // If the request has no epoch, or the lookup finds no end offset for it, report -1 rather than
+    // the log end offset.
     let epoch = LeaderEpoch::from_wire(asked.leader_epoch);
     let found = epoch.and_then(|epoch| led.end_offset_for(epoch));
     let mut answer = EpochEndOffset {

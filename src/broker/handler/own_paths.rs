@@ -1,6 +1,7 @@
 //! Validates config changes that name this broker's key store, trust store or data directories.
 //!
-//! The broker validates such a change before forwarding the request, because the controller has no access to the broker's files.
+//! The broker validates such a change before forwarding the request, because the controller has no
+//! access to the broker's files.
 
 use ottla_config::cordon::{self, CORDONED_LOG_DIRS};
 use ottla_config::tls::store_key;
@@ -22,14 +23,17 @@ const SUBTRACT_OP: i8 = 3;
 struct ResourceChanges {
     kind: i8,
     name: String,
-    /// The keys and their values in the request. The value is `None` if it is null, or if the operation is a delete or a subtract.
+    /// The keys and their values in the request. The value is `None` if it is null, or if the
+    /// operation is a delete or a subtract.
     values: Vec<(String, Option<String>)>,
 }
 
-/// Returns a response that refuses the whole request, if the request names key stores, trust stores or directories that cannot be used.
+/// Returns a response that refuses the whole request, if the request names key stores, trust stores
+/// or directories that cannot be used.
 pub(crate) async fn refuse_unusable_paths(cx: &Context, body: &Body) -> Option<Reply> {
     let changes = decode_changes(cx, body)?;
-    // Skip the checks for an unauthorized client, so that it learns nothing about this node's files. The controller denies its request.
+    // Skip the checks for an unauthorized client, so that it learns nothing about this node's
+    // files. The controller denies its request.
     if !permits(cx, Operation::AlterConfigs, Resource::Cluster) {
         return None;
     }
@@ -49,8 +53,9 @@ pub(crate) async fn refuse_unusable_paths(cx: &Context, body: &Body) -> Option<R
     None
 }
 
-/// If the request changes this broker's `cordoned.log.dirs`, waits until the controller has recorded the cordoned directories. Topics
-/// created after the response then avoid these directories. Returns an error response if the wait times out.
+/// If the request changes this broker's `cordoned.log.dirs`, waits until the controller has
+/// recorded the cordoned directories. Topics created after the response then avoid these
+/// directories. Returns an error response if the wait times out.
 pub(crate) fn wait_for_cordoned_dirs_change(
     cx: &Context,
     body: &Body,
@@ -91,8 +96,8 @@ fn check_cordoned_dirs(cx: &Context, change: &ResourceChanges) -> Result<(), Str
         return cordon::check(value, &cx.broker.config.storage.dirs)
             .map_err(|error| error.to_string());
     }
-    // Refuse directory paths that are meant for another broker. An empty resource name stands for the cluster-wide defaults. That case
-    // passes here, because the controller refuses it.
+    // Refuse directory paths that are meant for another broker. An empty resource name stands for
+    // the cluster-wide defaults. That case passes here, because the controller refuses it.
     if cordon::has_paths(value) && !change.name.is_empty() {
         return Err(format!(
             "Unexpected broker id, expected {own}, but received {}: send paths for \
@@ -112,8 +117,9 @@ async fn check_paths(cx: &Context, change: &ResourceChanges) -> Result<(), Strin
         .any(|(key, _)| store_key(key).is_some());
     let own = cx.broker.id;
     if change.name.parse() != Ok(own.get()) {
-        // Refuse a change of another broker's TLS key store or trust store. An empty resource name stands for the cluster-wide defaults.
-        // That case passes here, because the controller refuses it.
+        // Refuse a change of another broker's TLS key store or trust store. An empty resource name
+        // stands for the cluster-wide defaults. That case passes here, because the controller
+        // refuses it.
         if names_stores && !change.name.is_empty() {
             return Err(format!(
                 "Unexpected broker id, expected {own}, but received {}: send a change of certificates to the broker that it is for.",
@@ -193,7 +199,8 @@ fn decode_changes(cx: &Context, body: &Body) -> Option<Vec<ResourceChanges>> {
     })
 }
 
-/// Builds an error response for `AlterConfigs` or `IncrementalAlterConfigs`, whose response types have the same fields.
+/// Builds an error response for `AlterConfigs` or `IncrementalAlterConfigs`, whose response types
+/// have the same fields.
 macro_rules! error_reply {
     ($module:ident :: $response:ident, $cx:ident, $changes:ident, $code:ident, $reason:ident) => {{
         let responses = $changes

@@ -1,18 +1,24 @@
-//! `Produce`: validates each partition's batch, submits it to the partition's queue, and waits for the results.
+//! `Produce`: validates each partition's batch, submits it to the partition's queue, and waits for
+//! the results.
 //!
-//! The request is decoded into a `ResolvedRequest`, which has one `PartitionBatch` for each batch. `checks` validates the batches,
-//! `schemas` checks their schema ids, and `transaction` verifies transactional batches with their coordinator.
+//! The request is decoded into a `ResolvedRequest`, which has one `PartitionBatch` for each batch.
+//! `checks` validates the batches, `schemas` checks their schema ids, and `transaction` verifies
+//! transactional batches with their coordinator.
 //!
-//! - A batch is not copied unless validation rewrites it. The request's buffer is split into one piece per partition, and the leader writes
-//!   the offset and the leader epoch into that piece.
-//! - A batch is validated before it enters the queue, so that the partition's other producers do not wait for the validation.
-//! - Each partition has its own result. The response is sent when all results are known, or at the deadline.
-//!   A batch that still waits for its log to open at the deadline is dropped, so that the client's retry creates no duplicate.
-//! - A broker that knows its metadata to be outdated appends nothing. If the broker's process was paused, the broker waits to hear from
-//!   the controller before appending: see [`contact`](crate::contact).
-//! - If a log's disk cannot keep up, the request is delayed before the append. Later requests on the same connection wait too.
-//! - A request with `acks=0` gets no response. If any partition fails, the broker closes the connection, because nothing else would make
-//!   the client look up the leader again.
+//! - A batch is not copied unless validation rewrites it. The request's buffer is split into one
+//!   piece per partition, and the leader writes the offset and the leader epoch into that piece.
+//! - A batch is validated before it enters the queue, so that the partition's other producers do
+//!   not wait for the validation.
+//! - Each partition has its own result. The response is sent when all results are known, or at the
+//!   deadline. A batch that still waits for its log to open at the deadline is dropped, so that the
+//!   client's retry creates no duplicate.
+//! - A broker that knows its metadata to be outdated appends nothing. If the broker's process was
+//!   paused, the broker waits to hear from the controller before appending: see
+//!   [`contact`](crate::contact).
+//! - If a log's disk cannot keep up, the request is delayed before the append. Later requests on
+//!   the same connection wait too.
+//! - A request with `acks=0` gets no response. If any partition fails, the broker closes the
+//!   connection, because nothing else would make the client look up the leader again.
 
 mod checks;
 mod schemas;
@@ -58,23 +64,26 @@ use crate::transactions::TransactionIdentity;
 use crate::wait::{Outcome, PendingResults, outcome_or_timeout};
 use checks::{BatchValidation, RequestValidation};
 
-/// The minimum timeout of a produce request to a log that must first be opened or created.
-/// The client's timeout is meant only for the wait for acknowledgements, and may be too short for opening a log.
+/// The minimum timeout of a produce request to a log that must first be opened or created. The
+/// client's timeout is meant only for the wait for acknowledgements, and may be too short for
+/// opening a log.
 const LOG_OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(2);
-/// Writes are delayed when the disk cannot keep up. A delay shorter than this is skipped, because the timer would stretch it to at
-/// least 1 ms.
+/// Writes are delayed when the disk cannot keep up. A delay shorter than this is skipped, because
+/// the timer would stretch it to at least 1 ms.
 const BACKPRESSURE_DELAY_MIN: Duration = Duration::from_micros(500);
-/// If a request has more partitions than this, its handler yields after each [`APPEND_TURN_DURATION`], so that the thread can serve other
-/// connections.
+/// If a request has more partitions than this, its handler yields after each
+/// [`APPEND_TURN_DURATION`], so that the thread can serve other connections.
 const APPENDS_WITHOUT_YIELD_MAX: usize = 16;
 const APPEND_TURN_DURATION: Duration = Duration::from_millis(2);
 /// The first version that allows zstd compression.
 const FIRST_VERSION_WITH_ZSTD: i16 = 7;
 const FIRST_VERSION_WITH_TOPIC_IDS: i16 = 13;
-/// The client id of Kafka's admin tools. Clients with any other id may not produce to the internal topics.
+/// The client id of Kafka's admin tools. Clients with any other id may not produce to the internal
+/// topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-/// A decoded produce request, with the target replica or an error for each batch. It does not borrow from the request's buffer.
+/// A decoded produce request, with the target replica or an error for each batch. It does not
+/// borrow from the request's buffer.
 #[derive(Debug)]
 struct ResolvedRequest {
     acks: i16,
@@ -82,7 +91,8 @@ struct ResolvedRequest {
     topics: Vec<RequestedTopic>,
     batches: Vec<PartitionBatch>,
     is_behind: bool,
-    /// The transactional id and the producer of the request's transactional batches, if there are any.
+    /// The transactional id and the producer of the request's transactional batches, if there are
+    /// any.
     claim: Option<TransactionIdentity>,
     schema_refusals: schemas::RefusalResponses,
 }
@@ -98,8 +108,8 @@ struct RequestedTopic {
 struct PartitionBatch {
     topic: usize,
     partition: i32,
-    /// The byte range of the batch within the request frame. `ResolvedRequest::batches` lists the batches in the order in which the frame
-    /// holds them.
+    /// The byte range of the batch within the request frame. `ResolvedRequest::batches` lists the
+    /// batches in the order in which the frame holds them.
     range: Range<usize>,
     target: Result<Arc<Replica>, ErrorCode>,
     /// The base sequence of the batch, if the batch is transactional.
@@ -359,7 +369,8 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut resolved: ResolvedReque
         }
         transaction::verify_batches(&cx, &mut resolved).await;
         cx.broker.contact.await_catch_up_after_pause().await;
-        // Extend the deadline by the time spent above, because the client's timeout is meant only for the wait for acknowledgements.
+        // Extend the deadline by the time spent above, because the client's timeout is meant only
+        // for the wait for acknowledgements.
         let deadline = resolved.deadline.saturating_add(clock::mono().since(start));
         append_and_respond(
             cx,
@@ -379,7 +390,8 @@ fn order_guard(cx: &Context, replica: &Replica, batch: &[u8]) -> Option<OrderGua
     OrderGuard::new(replica, batch)
 }
 
-/// Refuses all remaining batches. It runs just before the append, so that their order guards report the failure.
+/// Refuses all remaining batches. It runs just before the append, so that their order guards report
+/// the failure.
 fn refuse_as_read_only(cx: &Context, resolved: &mut ResolvedRequest) {
     for batch in resolved.batches.iter_mut().filter(|it| it.target.is_ok()) {
         let code = read_only::write_error(cx, batch.sequence_in_transaction.is_some());
@@ -447,8 +459,9 @@ fn append_and_respond(
         };
         transaction::track_batch_if_it_opens_transaction(&cx, asked, &wait);
         let mut submission = Submission::from(Request::Produce(produce));
-        // Defer the batch if its partition's queue is full, or if this request has used up its turn. Once one batch is deferred,
-        // defer all later ones too, so that each partition's batches stay in order.
+        // Defer the batch if its partition's queue is full, or if this request has used up its
+        // turn. Once one batch is deferred, defer all later ones too, so that each partition's
+        // batches stay in order.
         let is_in = left.is_empty()
             && turn_end.is_none_or(|end| clock::uptime() < end)
             && replica
@@ -467,8 +480,9 @@ fn append_and_respond(
     })
 }
 
-/// Returns the client that is charged for the memory of new producer ids, or `None` for the broker's own requests.
-/// The result is cached per connection, because the lookup takes a lock that other connections share.
+/// Returns the client that is charged for the memory of new producer ids, or `None` for the
+/// broker's own requests. The result is cached per connection, because the lookup takes a lock that
+/// other connections share.
 fn client_memory_account(cx: &Context) -> Option<Holder> {
     if cx.is_internal_request() {
         return None;
@@ -481,14 +495,15 @@ fn client_memory_account(cx: &Context) -> Option<Holder> {
 }
 
 /// Whether this broker is in controlled shutdown.
-/// During the shutdown, `acks=1` is treated as `acks=all`, because the broker may exit before the followers have caught up.
+/// During the shutdown, `acks=1` is treated as `acks=all`, because the broker may exit before the
+/// followers have caught up.
 fn is_in_controlled_shutdown(cx: &Context, image: &MetadataImage) -> bool {
     let registration = image.brokers().find(cx.broker.id);
     registration.is_some_and(|it| it.in_controlled_shutdown)
 }
 
-/// Submits, in order, the batches that could not be submitted at once. Yields to other connections regularly. If a partition's queue is
-/// still full at `deadline`, the remaining batches time out.
+/// Submits, in order, the batches that could not be submitted at once. Yields to other connections
+/// regularly. If a partition's queue is still full at `deadline`, the remaining batches time out.
 async fn submit_remaining_batches(left: Vec<(Arc<Replica>, Submission)>, deadline: MonoMillis) {
     let mut turn_end = Duration::ZERO;
     for (replica, mut submission) in left {
@@ -504,7 +519,8 @@ async fn submit_remaining_batches(left: Vec<(Arc<Replica>, Submission)>, deadlin
     }
 }
 
-/// Responds once every batch has a result, or at the deadline. The wait does not hold up the connection's later requests.
+/// Responds once every batch has a result, or at the deadline. The wait does not hold up the
+/// connection's later requests.
 fn respond_when_complete(
     cx: Context,
     resolved: ResolvedRequest,
@@ -626,10 +642,11 @@ fn success_response(
     }
 }
 
-/// Builds the error response for a batch that failed validation, or whose append failed or timed out.
+/// Builds the error response for a batch that failed validation, or whose append failed or timed
+/// out.
 ///
-/// This response always has an error message. The HTTP listener relies on that: it takes `NOT_LEADER_OR_FOLLOWER` without a message
-/// to mean that the batch was certainly not appended.
+/// This response always has an error message. The HTTP listener relies on that: it takes
+/// `NOT_LEADER_OR_FOLLOWER` without a message to mean that the batch was certainly not appended.
 fn batch_error_response(index: i32, error: &RequestError) -> PartitionProduceResponse<'static> {
     let record_errors = match error {
         RequestError::Prepare(PrepareError::Invalid(
@@ -659,7 +676,8 @@ fn to_record_error(record: &RejectedRecord) -> BatchIndexAndErrorMessage<'static
     }
 }
 
-/// Returns the partition's current leader as a hint for the client, and adds that leader's endpoint, if known, to `leaders`.
+/// Returns the partition's current leader as a hint for the client, and adds that leader's
+/// endpoint, if known, to `leaders`.
 fn hint_at_leader(
     cx: &Context,
     image: &MetadataImage,

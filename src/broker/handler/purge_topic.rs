@@ -1,5 +1,5 @@
-//! `PurgeTopic`: permanently removes a deleted topic that could still be restored. The request comes from an operator, or from a broker
-//! whose disk is filling up.
+//! `PurgeTopic`: permanently removes a deleted topic that could still be restored. The request
+//! comes from an operator, or from a broker whose disk is filling up.
 
 use ottla_controller::command::{AlterKeptTopics, KeptTopicError};
 use ottla_metadata::TopicId;

@@ -1,5 +1,5 @@
-//! Shared code of the APIs that change the quorum. It validates a request in the same order as Kafka, and maps the quorum's errors to
-//! Kafka's error codes.
+//! Shared code of the APIs that change the quorum. It validates a request in the same order as
+//! Kafka, and maps the quorum's errors to Kafka's error codes.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -32,8 +32,8 @@ pub(super) fn parse_voter(
     }
 }
 
-/// Authorizes and validates a change to the Raft quorum, then waits for the change to complete or time out.
-/// `order` is the requested change, or the reason why the request could not be parsed.
+/// Authorizes and validates a change to the Raft quorum, then waits for the change to complete or
+/// time out. `order` is the requested change, or the reason why the request could not be parsed.
 pub(super) async fn change_quorum(
     cx: &Context,
     cluster_id: Option<&str>,
@@ -68,7 +68,8 @@ pub(super) async fn change_quorum(
     };
     match result {
         Ok(()) => (ErrorCode::None, None),
-        // Use a message that names the required feature level. The Raft crate's own error cannot name that level.
+        // Use a message that names the required feature level. The Raft crate's own error cannot
+        // name that level.
         Err(error @ OrderError::Unsupported) => refused(
             quorum_change_error_code(order, error),
             Feature::Nodes.refusal().to_string(),
@@ -83,7 +84,8 @@ fn quorum_change_error_code(order: Order, error: OrderError) -> ErrorCode {
         E::NotLeader => ErrorCode::NotLeaderOrFollower,
         E::Unsupported => ErrorCode::UnsupportedVersion,
         E::InProgress | E::OutcomeUnknown | E::Behind(_) => ErrorCode::RequestTimedOut,
-        // Kafka treats an unknown new voter as a voter that has not caught up yet, and reports a timeout.
+        // Kafka treats an unknown new voter as a voter that has not caught up yet, and reports a
+        // timeout.
         E::NotAMember(_) | E::OtherDirectory(_) if matches!(order, Order::Add { .. }) => {
             ErrorCode::RequestTimedOut
         }

@@ -1,4 +1,5 @@
-//! `ReadLogRange`: returns batches to another replica that has lost its own copy to disk damage. The read runs in a thread pool.
+//! `ReadLogRange`: returns batches to another replica that has lost its own copy to disk damage.
+//! The read runs in a thread pool.
 
 use ottla_replica::repair::Need;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -43,8 +44,9 @@ async fn read_range(
         .clamp(1, RANGE_RESPONSE_BYTES_MAX)
         .unsigned_abs();
     let donor_replica = replica.clone();
-    // The read may block on the disk, so it belongs in the pool for long jobs. A job is first tried in the pool for short jobs, with a
-    // limited `work_max`. Return `None` there, so that it is run again in the pool for long jobs, where `work_max` is `usize::MAX`.
+    // The read may block on the disk, so it belongs in the pool for long jobs. A job is first tried
+    // in the pool for short jobs, with a limited `work_max`. Return `None` there, so that it is run
+    // again in the pool for long jobs, where `work_max` is `usize::MAX`.
     let read = move |work_max| {
         (work_max == usize::MAX).then(|| donor_replica.lend(&need, bytes_max.into()))
     };

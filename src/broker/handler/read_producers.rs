@@ -1,6 +1,6 @@
 //! `ReadProducers`: returns a snapshot of a partition's producer state to a follower.
-//! A follower needs the snapshot if it skips the records that are already in tiered storage, because it cannot then rebuild the
-//! state from its own log.
+//! A follower needs the snapshot if it skips the records that are already in tiered storage,
+//! because it cannot then rebuild the state from its own log.
 
 use ottla_storage::Offset;
 use ottla_storage::producer_state::ProducerStates;
@@ -11,8 +11,8 @@ use crate::authorize::{Operation, Resource, authorize};
 use crate::context::Context;
 use crate::partitions::{self, TopicNameOrId};
 
-/// The maximum number of producers in a response, which keeps the response at about 1 MB.
-/// The least recently active producers are left out, because they are the least likely to retry a batch.
+/// The maximum number of producers in a response, which keeps the response at about 1 MB. The least
+/// recently active producers are left out, because they are the least likely to retry a batch.
 const PRODUCERS_MAX: usize = 20_000;
 
 pub(crate) async fn handle(

@@ -1,4 +1,5 @@
-//! `RepairLogs`: starts a verification (scrub) of this broker's logs, or makes a leader skip damaged offsets that no replica can supply.
+//! `RepairLogs`: starts a verification (scrub) of this broker's logs, or makes a leader skip
+//! damaged offsets that no replica can supply.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::repair_logs::{

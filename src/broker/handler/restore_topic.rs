@@ -1,4 +1,5 @@
-//! `RestoreTopic`: restores a deleted topic whose data are still kept, under its old name or a new one.
+//! `RestoreTopic`: restores a deleted topic whose data are still kept, under its old name or a new
+//! one.
 
 use std::time::Duration;
 
@@ -38,7 +39,8 @@ async fn restore(cx: &Context, request: &RestoreTopicRequest<'_>) -> CodeAndMess
         cx.note_unauthorized();
         return kept::code_and_message(&KeptTopicError::NotKept);
     };
-    // Under a new name, different ACLs apply to the records. Renaming therefore needs `Read` on the old name and `Write` on the new name.
+    // Under a new name, different ACLs apply to the records. Renaming therefore needs `Read` on the
+    // old name and `Write` on the new name.
     let may_copy = || {
         authorize(cx, Operation::Read, Resource::Topic(&old))
             && authorize(cx, Operation::Write, Resource::Topic(&request.name))
@@ -49,8 +51,8 @@ async fn restore(cx: &Context, request: &RestoreTopicRequest<'_>) -> CodeAndMess
     let name = request.name.to_string();
     let change = AlterKeptTopics::Restore { id, name };
     let outcome = kept::ask_controller_to_alter_deleted_topic(cx, request.timeout_ms, change).await;
-    // A mirrored topic whose mirror has since been deleted stays read-only for a moment after the restore. Wait until it is writable,
-    // because producers would get a fatal error until then.
+    // A mirrored topic whose mirror has since been deleted stays read-only for a moment after the
+    // restore. Wait until it is writable, because producers would get a fatal error until then.
     let is_orphan = || {
         cx.broker
             .metadata

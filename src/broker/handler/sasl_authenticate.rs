@@ -1,4 +1,5 @@
-//! Refuses a `SaslAuthenticate` request that arrives outside a login. During a login, the `net` crate handles this API.
+//! Refuses a `SaslAuthenticate` request that arrives outside a login. During a login, the `net`
+//! crate handles this API.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};

@@ -1,5 +1,5 @@
-//! Refuses a `SaslHandshake` request that arrives on a listener without SASL, or after the client has logged in. Handshakes that start a
-//! login are handled by the `net` crate instead.
+//! Refuses a `SaslHandshake` request that arrives on a listener without SASL, or after the client
+//! has logged in. Handshakes that start a login are handled by the `net` crate instead.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};

@@ -1,4 +1,5 @@
-//! Helpers for the user, ACL and quota APIs: authorization, calls to the controller, and a common error type.
+//! Helpers for the user, ACL and quota APIs: authorization, calls to the controller, and a common
+//! error type.
 
 use std::borrow::Cow;
 
@@ -68,7 +69,8 @@ pub(super) fn check_cluster_access(cx: &Context, operation: Operation) -> Result
     Err(Failure::new(ErrorCode::ClusterAuthorizationFailed, message))
 }
 
-/// Checks that the client may perform `operation` on the cluster, and that an authorizer is configured, as the ACL APIs require.
+/// Checks that the client may perform `operation` on the cluster, and that an authorizer is
+/// configured, as the ACL APIs require.
 pub(super) fn check_access_to_acl_apis(cx: &Context, operation: Operation) -> Result<(), Failure> {
     check_cluster_access(cx, operation)?;
     if cx.broker.security.access.has_authorizer() {

@@ -1,4 +1,5 @@
-//! Helpers for the share group APIs: calls to the coordinator, and hints about a partition's new leader.
+//! Helpers for the share group APIs: calls to the coordinator, and hints about a partition's new
+//! leader.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +33,8 @@ pub(super) fn group_error_to_refusal(id: &str, error: &GroupError) -> Refusal {
     }
 }
 
-/// Runs the checks of [`share::check_group_access`] for a request to the share group `id`, and also refuses an empty group id.
+/// Runs the checks of [`share::check_group_access`] for a request to the share group `id`, and also
+/// refuses an empty group id.
 pub(super) fn check_group_id_and_access(
     cx: &Context,
     operation: Operation,
@@ -51,11 +53,14 @@ pub(super) fn check_group_id_and_access(
 pub(super) struct LeaderEndpoints(pub(super) BTreeMap<i32, (String, i32, Option<String>)>);
 
 impl LeaderEndpoints {
-    /// Returns the leader id and leader epoch to report for a partition whose error codes are `codes`.
+    /// Returns the leader id and leader epoch to report for a partition whose error codes are
+    /// `codes`.
     ///
     /// - Without an error, returns `(0, 0)`, as Kafka does.
-    /// - For `NOT_LEADER_OR_FOLLOWER`, returns the leader and records its endpoint, if the leader is another broker with a known endpoint.
-    /// - Otherwise returns `(-1, -1)`. Given `(0, 0)` with an error, the franz-go client would think that broker 0 is the new leader.
+    /// - For `NOT_LEADER_OR_FOLLOWER`, returns the leader and records its endpoint, if the leader
+    ///   is another broker with a known endpoint.
+    /// - Otherwise returns `(-1, -1)`. Given `(0, 0)` with an error, the franz-go client would
+    ///   think that broker 0 is the new leader.
     pub(super) fn hint_at_leader(
         &mut self,
         cx: &Context,

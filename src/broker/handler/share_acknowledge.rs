@@ -1,4 +1,5 @@
-//! `ShareAcknowledge`: a member of a share group accepts, releases, rejects or renews records without fetching more.
+//! `ShareAcknowledge`: a member of a share group accepts, releases, rejects or renews records
+//! without fetching more.
 
 use ottla_wire::messages::share_acknowledge::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareAcknowledgeRequest,

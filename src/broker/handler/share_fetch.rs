@@ -1,7 +1,8 @@
 //! `ShareFetch`: a member of a share group acknowledges records and acquires more records.
 //! The group coordinator saves the acknowledgements and the acquisitions.
 //!
-//! The response lists each partition that is new in the share session, has acknowledgements in the request, or has records or an error.
+//! The response lists each partition that is new in the share session, has acknowledgements in the
+//! request, or has records or an error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ use crate::share::gather::{FetchLimits, RecordGatherer};
 use crate::share::session::{self, CLOSING_EPOCH, OPENING_EPOCH, Session};
 use crate::share::{self, Refusal, TopicIdPartition};
 
-/// The `share_acquire_mode` in which a fetch may exceed `max_records` in order to end at a batch boundary. With
-/// `ACQUIRE_MODE_RECORD_LIMIT`, `max_records` is a strict limit.
+/// The `share_acquire_mode` in which a fetch may exceed `max_records` in order to end at a batch
+/// boundary. With `ACQUIRE_MODE_RECORD_LIMIT`, `max_records` is a strict limit.
 const ACQUIRE_MODE_BATCH_OPTIMIZED: i8 = 0;
 const ACQUIRE_MODE_RECORD_LIMIT: i8 = 1;
 
@@ -60,7 +61,8 @@ pub(crate) fn start(cx: Context, body: &Body) -> Reply {
 }
 
 /// Updates the share session and applies the acknowledgements.
-/// The function is not async, so that the requests of one connection take effect in the order of their arrival.
+/// The function is not async, so that the requests of one connection take effect in the order of
+/// their arrival.
 fn apply_to_session(
     cx: &Context,
     request: &ShareFetchRequest<'_>,

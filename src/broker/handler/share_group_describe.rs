@@ -1,4 +1,5 @@
-//! `ShareGroupDescribe`: returns each requested share group's state, its members, and their assigned partitions.
+//! `ShareGroupDescribe`: returns each requested share group's state, its members, and their
+//! assigned partitions.
 
 use ottla_coordinator::group::share::DescribeShare;
 use ottla_wire::error_code::ErrorCode;

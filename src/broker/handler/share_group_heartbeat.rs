@@ -1,4 +1,5 @@
-//! `ShareGroupHeartbeat`: a member joins a share group, stays in it or leaves it, and learns its partitions.
+//! `ShareGroupHeartbeat`: a member joins a share group, stays in it or leaves it, and learns its
+//! partitions.
 
 use ottla_coordinator::group::share::ShareHeartbeat;
 use ottla_platform::collect::CollectTree as _;

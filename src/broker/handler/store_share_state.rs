@@ -1,4 +1,5 @@
-//! `StoreShareState`: a partition leader asks the group coordinator to load or save a share group's progress in that partition.
+//! `StoreShareState`: a partition leader asks the group coordinator to load or save a share group's
+//! progress in that partition.
 
 use ottla_coordinator::group::share::StoreShare;
 use ottla_metadata::{PartitionIndex, TopicId};

@@ -1,4 +1,5 @@
-//! `SyncGroup`: the leader of a classic group submits the assignments of all members, and each member receives its own.
+//! `SyncGroup`: the leader of a classic group submits the assignments of all members, and each
+//! member receives its own.
 
 use bytes::Bytes;
 use ottla_coordinator::group::error::GroupError;
@@ -50,7 +51,8 @@ async fn send_sync_group_to_coordinator(
     };
     let synced = group::ask_coordinator(cx, &request.group_id, sync).await;
     synced.map_err(|error| match error {
-        // The Java consumer treats `COORDINATOR_LOAD_IN_PROGRESS` as fatal here, but rejoins after `REBALANCE_IN_PROGRESS`.
+        // The Java consumer treats `COORDINATOR_LOAD_IN_PROGRESS` as fatal here, but rejoins after
+        // `REBALANCE_IN_PROGRESS`.
         GroupError::LoadInProgress => ErrorCode::RebalanceInProgress,
         error => error.code(),
     })

@@ -1,4 +1,5 @@
-//! `TakeShareTurn`: another broker asks whether it may deliver records to a member of a share group now, or must wait.
+//! `TakeShareTurn`: another broker asks whether it may deliver records to a member of a share group
+//! now, or must wait.
 
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::take_share_turn::{TakeShareTurnRequest, TakeShareTurnResponse};

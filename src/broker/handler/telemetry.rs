@@ -1,5 +1,5 @@
-//! Identifies the client and maps errors to error codes, for `GetTelemetrySubscriptions` and `PushTelemetry`.
-//! As in Kafka, these APIs need no permission.
+//! Identifies the client and maps errors to error codes, for `GetTelemetrySubscriptions` and
+//! `PushTelemetry`. As in Kafka, these APIs need no permission.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Tests of the handlers, and their shared fixture: one broker with a simulated disk and a controller whose quorum is in memory.
+//! Tests of the handlers, and their shared fixture: one broker with a simulated disk and a
+//! controller whose quorum is in memory.
 
 mod configs;
 mod controller;
@@ -213,7 +214,8 @@ impl TestNode {
     }
 }
 
-/// Calls a handler and returns its response, after checking that the response can be encoded in the request's version.
+/// Calls a handler and returns its response, after checking that the response can be encoded in the
+/// request's version.
 macro_rules! call_api {
     ($world:expr, $api:ident, $version:expr, $handle:path, $request:expr) => {{
         let cx = $world.context(ottla_wire::api::ApiKey::$api, $version);
@@ -251,7 +253,8 @@ fn a_client_that_expects_another_node_must_rebootstrap() {
             if code == ErrorCode::None {
                 let level = response.finalized_features[0].max_version_level;
                 assert_eq!(level, i16::try_from(FEATURE_MAX).unwrap());
-                // The two client telemetry APIs are not advertised, because no client metrics subscription exists.
+                // The two client telemetry APIs are not advertised, because no client metrics
+                // subscription exists.
                 let of_kafka = ApiKey::ALL.iter().filter(|api| !api.is_own());
                 assert_eq!(response.api_keys.len(), of_kafka.count() - 2);
             }
@@ -305,8 +308,9 @@ fn producer_ids_are_unique_across_blocks() {
     });
 }
 
-/// KAFKA-18659 and KAFKA-19444: clients infer a broker's capabilities from the minimum API versions that the broker advertises.
-/// The advertised minimums must therefore equal Kafka's, even for versions that this broker refuses.
+/// KAFKA-18659 and KAFKA-19444: clients infer a broker's capabilities from the minimum API versions
+/// that the broker advertises. The advertised minimums must therefore equal Kafka's, even for
+/// versions that this broker refuses.
 #[test]
 fn advertised_minimum_api_versions_match_kafka() {
     use ottla_wire::messages::api_versions::ApiVersionsRequest;

@@ -9,8 +9,8 @@ pub(crate) fn wire_broker_ids(ids: &[BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.get()).collect()
 }
 
-/// Returns the broker ids of the offline replicas. A replica is offline if its broker is unregistered or fenced, or if the replica's
-/// directory is offline.
+/// Returns the broker ids of the offline replicas. A replica is offline if its broker is
+/// unregistered or fenced, or if the replica's directory is offline.
 pub(crate) fn offline_replicas(image: &MetadataImage, partition: &PartitionImage) -> Vec<i32> {
     let offline = partition
         .replicas

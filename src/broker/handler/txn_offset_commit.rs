@@ -1,7 +1,8 @@
 //! `TxnOffsetCommit`: stores offsets that take effect only if the producer's transaction commits.
 //!
-//! The transaction coordinator must first confirm that the group's `__consumer_offsets` partition belongs to the transaction. If the
-//! request has a consumer's member id and generation, both must still be current (KIP-447).
+//! The transaction coordinator must first confirm that the group's `__consumer_offsets` partition
+//! belongs to the transaction. If the request has a consumer's member id and generation, both must
+//! still be current (KIP-447).
 
 use ottla_coordinator::core::TopicPartition;
 use ottla_coordinator::group::error::GroupError;
@@ -26,13 +27,16 @@ use crate::transactions::{
     TransactionIdentity, VerificationError, begin_verification, verify_with_coordinator,
 };
 
-/// The first version whose producers do not treat `COORDINATOR_LOAD_IN_PROGRESS` as fatal (KAFKA-7296).
+/// The first version whose producers do not treat `COORDINATOR_LOAD_IN_PROGRESS` as fatal
+/// (KAFKA-7296).
 const FIRST_VERSION_WITH_RETRIABLE_LOAD_IN_PROGRESS: i16 = 2;
 /// The first version whose producers understand `TRANSACTION_ABORTABLE`.
 const FIRST_VERSION_WITH_TRANSACTION_ABORTABLE: i16 = 4;
-/// The first version in which the commit implicitly adds the group's `__consumer_offsets` partition to the transaction (KIP-890).
+/// The first version in which the commit implicitly adds the group's `__consumer_offsets` partition
+/// to the transaction (KIP-890).
 const FIRST_VERSION_WITH_TRANSACTIONS_V2: i16 = 5;
-/// The first version with topic ids, and with specific error codes for an unknown group and a stale member epoch.
+/// The first version with topic ids, and with specific error codes for an unknown group and a stale
+/// member epoch.
 const FIRST_VERSION_WITH_TOPIC_IDS: i16 = 6;
 
 pub(crate) async fn handle<'r>(
@@ -58,8 +62,8 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Authorizes and validates each partition. Returns the response entries, and one offset to commit for each entry without an error.
-/// Both lists are in the order of the request.
+/// Authorizes and validates each partition. Returns the response entries, and one offset to commit
+/// for each entry without an error. Both lists are in the order of the request.
 fn check_and_collect_offsets<'r>(
     cx: &Context,
     request: &TxnOffsetCommitRequest<'r>,
@@ -102,7 +106,8 @@ fn check_and_collect_offsets<'r>(
     (topics.collect(), offsets)
 }
 
-/// Verifies the transaction and sends the offsets to the group's coordinator. Returns one error code for each offset.
+/// Verifies the transaction and sends the offsets to the group's coordinator. Returns one error
+/// code for each offset.
 async fn commit_offsets(
     cx: &Context,
     request: &TxnOffsetCommitRequest<'_>,
@@ -151,8 +156,9 @@ async fn commit_offsets(
 /// The error code for a commit that the coordinator has refused as a whole.
 fn refused_commit_error_code(error: &GroupError) -> ErrorCode {
     match error {
-        // Report an exceeded memory limit as an authorization failure, because the Java producer can still abort its transaction after that
-        // error. It treats any error code that it does not expect as fatal.
+        // Report an exceeded memory limit as an authorization failure, because the Java producer
+        // can still abort its transaction after that error. It treats any error code that it does
+        // not expect as fatal.
         GroupError::NoRoomForGroup(_) => ErrorCode::GroupAuthorizationFailed,
         GroupError::TooLarge => ErrorCode::InvalidCommitOffsetSize,
         error => error.code(),

@@ -50,8 +50,9 @@ pub(crate) async fn handle<'r>(
     }
 }
 
-/// Whether the request is malformed, or invalid according to this broker's metadata. Such a request is refused here and not forwarded,
-/// because a controller that runs an older release might not be able to explain the refusal.
+/// Whether the request is malformed, or invalid according to this broker's metadata. Such a request
+/// is refused here and not forwarded, because a controller that runs an older release might not be
+/// able to explain the refusal.
 pub(crate) fn is_refused_without_forwarding(cx: &Context, body: &Body) -> bool {
     let request = UpdateFeaturesRequest::decode(&mut body.reader(), cx.version);
     let command = request.ok().and_then(|request| parse_command(cx, &request));
@@ -71,7 +72,8 @@ fn parse_command(cx: &Context, request: &UpdateFeaturesRequest<'_>) -> Option<Up
     })
 }
 
-/// Refuses the whole update with Kafka's message, which names the first feature that cannot be updated.
+/// Refuses the whole update with Kafka's message, which names the first feature that cannot be
+/// updated.
 fn feature_error_response<'r>(error: &FeatureError) -> UpdateFeaturesResponse<'r> {
     error_response(
         ErrorCode::InvalidUpdateVersion,

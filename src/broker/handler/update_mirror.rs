@@ -1,4 +1,5 @@
-//! `UpdateMirror`: a broker asks the controller to record a change to a *mirror*, which copies topics from another cluster.
+//! `UpdateMirror`: a broker asks the controller to record a change to a *mirror*, which copies
+//! topics from another cluster.
 
 use ottla_controller::command::{MirrorError, UpdateMirror};
 use ottla_metadata::mirror::MirrorChange;

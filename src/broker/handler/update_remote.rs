@@ -1,5 +1,5 @@
-//! `UpdateRemote`: a broker asks the controller to record a change in the object store, such as an upload, a backup, or the start of a
-//! sweep (the deletion of unneeded objects).
+//! `UpdateRemote`: a broker asks the controller to record a change in the object store, such as an
+//! upload, a backup, or the start of a sweep (the deletion of unneeded objects).
 
 use ottla_controller::command::RemoteError;
 use ottla_metadata::remote::RemoteChange;

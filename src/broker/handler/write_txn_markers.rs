@@ -1,5 +1,6 @@
-//! `WriteTxnMarkers`: appends commit or abort markers to partitions that this broker leads.
-//! The request comes from a transaction coordinator, or from an operator who aborts a hanging transaction.
+//! `WriteTxnMarkers`: appends commit or abort markers to partitions that this broker leads. The
+//! request comes from a transaction coordinator, or from an operator who aborts a hanging
+//! transaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +33,8 @@ pub(crate) async fn handle<'r>(
             Ok(marker) => write_markers(&cx.broker, &marker, &partitions).await,
             Err(code) => vec![code; partitions.len()],
         };
-        // Group the results by producer id. Clients look them up by that id, and a producer may have several markers in the request.
+        // Group the results by producer id. Clients look them up by that id, and a producer may
+        // have several markers in the request.
         for (of, code) in partitions.into_iter().zip(codes) {
             outcomes
                 .entry(asked.producer_id)

@@ -1,4 +1,5 @@
-//! Drives the lifecycle state machine: it calls the controller, runs the timers and health checks, and publishes the state. Not pure.
+//! Drives the lifecycle state machine: it calls the controller, runs the timers and health checks,
+//! and publishes the state. Not pure.
 
 use std::io::ErrorKind;
 use std::pin::Pin;
@@ -31,7 +32,8 @@ use crate::vouch::Watchdog;
 
 /// The timeout of a registration or heartbeat call, including the time to find the controller.
 const CONTROLLER_CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The capacity of the driver's event queue. A small queue is enough, because it carries only the node's `Ready` and `Stop` events.
+/// The capacity of the driver's event queue. A small queue is enough, because it carries only the
+/// node's `Ready` and `Stop` events.
 const EVENT_QUEUE_CAPACITY: usize = 16;
 
 /// The data that this process sends when it registers. See [`RegisterBroker`].
@@ -39,7 +41,8 @@ const EVENT_QUEUE_CAPACITY: usize = 16;
 pub struct Registration {
     /// The cluster id in the data directories, which must match the controller's.
     pub cluster_id: Arc<str>,
-    /// The broker's addresses, directories and supported feature levels, which the controller stores.
+    /// The broker's addresses, directories and supported feature levels, which the controller
+    /// stores.
     pub command: RegisterBroker,
 }
 
@@ -79,7 +82,8 @@ struct Driver {
     life: Life,
     watchdog: Watchdog,
     full_disks: FullDisks,
-    /// Whether this broker's metadata were stale at the last health check. A message is logged only when this value changes.
+    /// Whether this broker's metadata were stale at the last health check. A message is logged only
+    /// when this value changes.
     was_stale: bool,
     has_warned_of_handovers: bool,
     health_checks: Interval,
@@ -90,8 +94,8 @@ struct Driver {
 }
 
 impl Lifecycle {
-    /// Spawns the task that registers the broker and sends its heartbeats. The task runs on `runtime` until the controlled shutdown is
-    /// over, or until the broker is forced to exit.
+    /// Spawns the task that registers the broker and sends its heartbeats. The task runs on
+    /// `runtime` until the controlled shutdown is over, or until the broker is forced to exit.
     pub fn start(
         runtime: &Handle,
         broker: Arc<Broker>,
@@ -140,7 +144,8 @@ impl Lifecycle {
         self.send_event(Event::Ready);
     }
 
-    /// Asks the broker to stop. A running broker first attempts a controlled shutdown, for at most `patience`.
+    /// Asks the broker to stop. A running broker first attempts a controlled shutdown, for at most
+    /// `patience`.
     pub fn stop(&self, patience: Duration) {
         self.send_event(Event::Stop { patience });
     }
@@ -151,7 +156,8 @@ impl Lifecycle {
     }
 
     fn send_event(&self, event: Event) {
-        // A failed send can be ignored. Either the lifecycle task has finished, or its queue is already full of `Ready` and `Stop` events.
+        // A failed send can be ignored. Either the lifecycle task has finished, or its queue is
+        // already full of `Ready` and `Stop` events.
         let _ = self.events.try_send(event);
     }
 }
@@ -182,7 +188,8 @@ impl Driver {
         }
     }
 
-    /// Waits for the next input: the result of a call, an event from the node, a change of a directory, or a timer.
+    /// Waits for the next input: the result of a call, an event from the node, a change of a
+    /// directory, or a timer.
     async fn next_input(&mut self) -> DriverInput {
         let wait = self.life.next_deadline().map(|at| at.since(clock::mono()));
         let due = async {
@@ -230,7 +237,8 @@ impl Driver {
     }
 
     fn update_metadata_staleness(&self, controllers: ImageVersion) {
-        // Do not check for stale metadata during startup. Loading a snapshot can take long, and a starting broker is fenced anyway.
+        // Do not check for stale metadata during startup. Loading a snapshot can take long, and a
+        // starting broker is fenced anyway.
         if self.life.state() >= State::Running {
             let own = self.broker.metadata.load().version();
             self.broker
@@ -253,10 +261,12 @@ impl Driver {
         is_stale
     }
 
-    /// Handles the failure of a data directory, normally by sending an urgent heartbeat. The node exits instead in two cases:
+    /// Handles the failure of a data directory, normally by sending an urgent heartbeat. The node
+    /// exits instead in two cases:
     ///
     /// - All directories have failed, so the broker could not serve any partition.
-    /// - The directory with the Raft log hangs. If this node led the quorum, the hang would block all metadata changes.
+    /// - The directory with the Raft log hangs. If this node led the quorum, the hang would block
+    ///   all metadata changes.
     fn on_directory_failure(&self) -> DriverInput {
         let directories = self.broker.replicas.directories();
         if directories.iter().all(|dir| dir.failure().is_some()) {
@@ -283,7 +293,8 @@ impl Driver {
         if before != Some(epoch) {
             tracing::info!(%epoch, "registered with the controller");
         }
-        // `previous_epoch` tells the controller that the last shutdown was clean. Only this process's first registration may claim that.
+        // `previous_epoch` tells the controller that the last shutdown was clean. Only this
+        // process's first registration may claim that.
         self.registration.command.previous_epoch = None;
     }
 
@@ -296,7 +307,8 @@ impl Driver {
             Effect::Register => {
                 let channel = self.channel.clone();
                 let mut registration = self.registration.clone();
-                // Leave out the directories that have failed since the start, so that no replica is placed in them.
+                // Leave out the directories that have failed since the start, so that no replica is
+                // placed in them.
                 let is_online = |id: &DirectoryId| {
                     let mut dirs = self.broker.replicas.directories().iter();
                     dirs.any(|dir| dir.id() == *id && dir.failure().is_none())
@@ -319,7 +331,8 @@ impl Driver {
         }
     }
 
-    /// Logs a warning, at most once, if this stopping broker still leads partitions whose transfer to a new leader is unfinished.
+    /// Logs a warning, at most once, if this stopping broker still leads partitions whose transfer
+    /// to a new leader is unfinished.
     fn warn_of_unfinished_leadership_transfers(&mut self) {
         if std::mem::replace(&mut self.has_warned_of_handovers, true) {
             return;
@@ -349,7 +362,8 @@ impl Driver {
             .refresh_recently_full(clock::mono(), full.map(|dir| dir.id()));
         let offline = dirs.filter(|dir| dir.failure().is_some());
         let applied = *self.broker.applied.borrow();
-        // Report cordoned directories only once metadata have been applied. Until then, a dynamic `cordoned.log.dirs` is unknown.
+        // Report cordoned directories only once metadata have been applied. Until then, a dynamic
+        // `cordoned.log.dirs` is unknown.
         let cordoned = (applied > ImageVersion::default()).then(|| self.broker.replicas.cordoned());
         let uuids = |ids: Vec<DirectoryId>| ids.into_iter().map(DirectoryId::uuid).collect();
         BrokerHeartbeatRequest {
@@ -418,8 +432,9 @@ async fn send_heartbeat(
     };
     let version = BrokerHeartbeatRequest::API.served().max;
     let response = BrokerHeartbeatResponse::decode(&mut Reader::new(&answered.body), version);
-    // The response carries the controller's metadata version. If it comes from the current controller, the metadata at that version
-    // show whether this broker has been fenced. So after applying that version, the broker knows which partitions it still leads.
+    // The response carries the controller's metadata version. If it comes from the current
+    // controller, the metadata at that version show whether this broker has been fenced. So after
+    // applying that version, the broker knows which partitions it still leads.
     let is_proof = response.as_ref().is_ok_and(is_from_current_controller);
     let may_lead = response.as_ref().is_ok_and(confirms_unfenced);
     if is_proof
@@ -454,10 +469,11 @@ async fn send_heartbeat(
     })
 }
 
-/// Whether the response proves that the sender was still the controller, so that the response's metadata version was current.
+/// Whether the response proves that the sender was still the controller, so that the response's
+/// metadata version was current.
 ///
-/// A controller returns the three codes below only after a majority of the voters has confirmed its leadership.
-/// Any other error may come from a deposed controller with outdated metadata.
+/// A controller returns the three codes below only after a majority of the voters has confirmed its
+/// leadership. Any other error may come from a deposed controller with outdated metadata.
 fn is_from_current_controller(response: &BrokerHeartbeatResponse) -> bool {
     matches!(
         response.error_code,

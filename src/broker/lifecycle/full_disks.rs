@@ -1,5 +1,6 @@
-//! Decides which directories a broker reports as full. After a full disk regains free space, the broker keeps reporting it as full for
-//! several seconds. Otherwise the disk's replicas could keep joining and leaving their ISRs.
+//! Decides which directories a broker reports as full. After a full disk regains free space, the
+//! broker keeps reporting it as full for several seconds. Otherwise the disk's replicas could keep
+//! joining and leaving their ISRs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,13 +11,15 @@ use ottla_storage::time::MonoMillis;
 /// The broker keeps reporting a disk as full until the disk has had free space for this long.
 const DELAY_BEFORE_CLEARING_DISK_FULL: Duration = Duration::from_secs(5);
 
-/// The directories that are reported as full. A directory stays listed for a few seconds after it has regained free space. The value is
-/// the time at which it did so, or `None` while it is still full.
+/// The directories that are reported as full. A directory stays listed for a few seconds after it
+/// has regained free space. The value is the time at which it did so, or `None` while it is still
+/// full.
 #[derive(Debug, Default)]
 pub(super) struct FullDisks(BTreeMap<DirectoryId, Option<MonoMillis>>);
 
 impl FullDisks {
-    /// Records that the directories in `full` are full now. Returns these directories and the directories that were full until recently.
+    /// Records that the directories in `full` are full now. Returns these directories and the
+    /// directories that were full until recently.
     pub(super) fn refresh_recently_full(
         &mut self,
         now: MonoMillis,

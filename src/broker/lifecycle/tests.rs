@@ -54,7 +54,8 @@ impl Harness {
     }
 }
 
-/// An unhealthy broker must not keep its leaderships. Until it recovers, it sends heartbeats at the normal interval.
+/// An unhealthy broker must not keep its leaderships. Until it recovers, it sends heartbeats at the
+/// normal interval.
 #[test]
 fn an_unhealthy_broker_asks_to_be_fenced_until_it_recovers() {
     let mut story = Harness::with_running_broker();
@@ -120,12 +121,14 @@ fn a_broker_registers_catches_up_gets_ready_and_is_unfenced() {
     );
     let entered = Effect::Entered(State::Recovery);
     assert_eq!(story.handle_event(heartbeat_answer(true, true)), [entered]);
-    // The broker cannot be unfenced before it is ready, so heartbeats use the normal interval instead of the fast interval.
+    // The broker cannot be unfenced before it is ready, so heartbeats use the normal interval
+    // instead of the fast interval.
     assert_eq!(
         story.advance_to_deadline(),
         (HEARTBEAT_INTERVAL, vec![heartbeat_effect(true, false)])
     );
-    // The broker becomes ready while a heartbeat is in flight, so the next heartbeat follows the answer at once.
+    // The broker becomes ready while a heartbeat is in flight, so the next heartbeat follows the
+    // answer at once.
     assert_eq!(story.handle_event(Event::Ready), []);
     assert_eq!(
         story.handle_event(heartbeat_answer(true, true)),
@@ -139,8 +142,9 @@ fn a_broker_registers_catches_up_gets_ready_and_is_unfenced() {
     );
 }
 
-/// A broker can be ready to serve before the controller has confirmed that its metadata have caught up, for example in a single-node
-/// cluster. A single heartbeat response must then be enough to take it through `State::Recovery` to `State::Running`.
+/// A broker can be ready to serve before the controller has confirmed that its metadata have caught
+/// up, for example in a single-node cluster. A single heartbeat response must then be enough to
+/// take it through `State::Recovery` to `State::Running`.
 #[test]
 fn an_already_ready_broker_enters_running_after_one_heartbeat_response() {
     let mut story = Harness::with_starting_broker();
@@ -261,8 +265,8 @@ fn a_broker_stops_at_once_if_it_is_starting_or_the_timeout_is_zero() {
     assert_eq!(story.handle_event(Event::Stop { patience }), over);
 }
 
-/// Regression: a stopping broker could not finish transferring its leaderships, and exited while it still led partitions.
-/// These partitions were unavailable until the broker's session expired.
+/// Regression: a stopping broker could not finish transferring its leaderships, and exited while it
+/// still led partitions. These partitions were unavailable until the broker's session expired.
 #[test]
 fn a_stopping_broker_asks_to_be_fenced_if_its_leadership_transfers_stall() {
     let mut story = Harness::with_running_broker();

@@ -1,5 +1,6 @@
 //! Reports logs whose retention or compaction is blocked.
-//! A blocked log records the cause in a `Holdup`, so this module needs to visit only the logs that have a `Holdup`.
+//! A blocked log records the cause in a `Holdup`, so this module needs to visit only the logs that
+//! have a `Holdup`.
 
 mod verdict;
 
@@ -20,7 +21,8 @@ use crate::Broker;
 const REPORTED_PARTITIONS_PER_CAUSE_MAX: usize = 10;
 
 /// Returns the problems of logs whose retention or compaction is blocked.
-/// Partitions are reported separately, so that each gets its own suggested fix and can be hidden from users without access to its topic.
+/// Partitions are reported separately, so that each gets its own suggested fix and can be hidden
+/// from users without access to its topic.
 pub(super) fn blocked_cleanup_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let mut found: BTreeMap<BlockedCleanupCause, Vec<(String, BlockedCleanup)>> = BTreeMap::new();
     for (context, holdup) in logs_with_blocked_cleanup(broker, image) {
@@ -75,8 +77,8 @@ fn disabled_cleaner_problem(broker: &Broker) -> Option<Problem> {
 }
 
 impl Broker {
-    /// How long the oldest open transaction has been blocking `read_committed` consumers, over the partitions that this broker leads.
-    /// Mirrored partitions are ignored.
+    /// How long the oldest open transaction has been blocking `read_committed` consumers, over the
+    /// partitions that this broker leads. Mirrored partitions are ignored.
     pub fn oldest_transaction_age(&self) -> Duration {
         let image = self.metadata.image();
         let ages = logs_with_blocked_cleanup(self, &image)
@@ -101,8 +103,8 @@ fn logs_with_blocked_cleanup<'a>(
         })
 }
 
-/// Collects the metadata and settings that are needed to decide whether to report a log whose retention or compaction is blocked. Returns
-/// `None` if the partition no longer exists.
+/// Collects the metadata and settings that are needed to decide whether to report a log whose
+/// retention or compaction is blocked. Returns `None` if the partition no longer exists.
 fn collect_cleanup_context<'a>(
     broker: &Broker,
     image: &'a MetadataImage,

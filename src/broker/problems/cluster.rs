@@ -10,7 +10,8 @@ use ottla_telemetry::problems::{Code, Problem};
 use crate::Broker;
 use crate::members::{CONTROLLER_LIVENESS_TIMEOUT, awaited_voters, node_id};
 
-/// The cluster-wide problems that the metadata show, such as fenced brokers. Only the controller reports them.
+/// The cluster-wide problems that the metadata show, such as fenced brokers. Only the controller
+/// reports them.
 pub(super) fn metadata_problems(image: &MetadataImage) -> Vec<Problem> {
     let fenced = image.brokers().iter().filter(|it| it.is_fenced);
     let fenced = fenced.map(|it| {
@@ -60,8 +61,8 @@ pub(super) fn metadata_problems(image: &MetadataImage) -> Vec<Problem> {
         .collect()
 }
 
-/// Reports a cluster that was made read-only and is not a standby (a mirrored copy of another cluster).
-/// The usual cause is an interrupted switchover to another cluster.
+/// Reports a cluster that was made read-only and is not a standby (a mirrored copy of another
+/// cluster). The usual cause is an interrupted switchover to another cluster.
 fn read_only_problem(image: &MetadataImage) -> Option<Problem> {
     if image.read_only() != Some(ReadOnly::Ordered) {
         return None;
@@ -115,7 +116,8 @@ fn differing_setting_problem(difference: &Difference<'_>) -> Problem {
         .affecting("node", deviating.flat_map(|(_, nodes)| nodes))
 }
 
-/// Returns a single problem that counts and names the partitions for which `is_affected` holds, or `None` if there are none.
+/// Returns a single problem that counts and names the partitions for which `is_affected` holds, or
+/// `None` if there are none.
 pub(super) fn problem_for_matching_partitions(
     image: &MetadataImage,
     code: Code,
@@ -142,8 +144,9 @@ pub(super) fn quorum_problems(broker: &Broker, image: &MetadataImage) -> Vec<Pro
             "the quorum's log has no space, so this node cannot store changes of the metadata";
         found.push(Problem::new(Code::QuorumDiskFull, message));
     }
-    // Report each dedicated controller that is a voter and has stopped answering. Only the Raft leader has this information.
-    // Brokers are skipped, because a broker that is down is already reported as fenced.
+    // Report each dedicated controller that is a voter and has stopped answering. Only the Raft
+    // leader has this information. Brokers are skipped, because a broker that is down is already
+    // reported as fenced.
     for (id, _) in image
         .nodes()
         .filter(|(id, node)| !node.is_broker && *id != broker.id)
@@ -163,8 +166,8 @@ pub(super) fn quorum_problems(broker: &Broker, image: &MetadataImage) -> Vec<Pro
 }
 
 impl Broker {
-    /// Returns a problem if this node has stale metadata, has no contact with the controller, or is still waiting to become a voter.
-    /// A node with such a problem fails the readiness check.
+    /// Returns a problem if this node has stale metadata, has no contact with the controller, or is
+    /// still waiting to become a voter. A node with such a problem fails the readiness check.
     pub fn quorum_problem(&self, image: &MetadataImage) -> Option<Problem> {
         const NO_CONTACT_MESSAGE: &str = "no contact with the controller";
         if self.contact.is_stale() {
@@ -182,12 +185,14 @@ impl Broker {
                 format!("{NO_CONTACT_MESSAGE}: {reason}"),
             ));
         }
-        // Report the missing controller only after a whole session timeout without contact, so that a normal election is not reported.
+        // Report the missing controller only after a whole session timeout without contact, so that
+        // a normal election is not reported.
         if !self.has_controller() {
             return Some(Problem::new(Code::QuorumNoLeader, NO_CONTACT_MESSAGE));
         }
-        // Report a problem if this node should be a voter but is not one yet, for example after its disk was replaced. If an operator
-        // stopped another voter now, the quorum could lose its majority.
+        // Report a problem if this node should be a voter but is not one yet, for example after its
+        // disk was replaced. If an operator stopped another voter now, the quorum could lose its
+        // majority.
         let is_awaited = awaited_voters(&quorum, image).contains(&self.id);
         is_awaited.then(|| Problem::new(Code::VoterAwaited, "no vote in the quorum yet"))
     }

@@ -14,10 +14,12 @@ use super::cluster::problem_for_matching_partitions;
 use crate::Broker;
 use crate::repair::Troubled;
 
-/// The maximum number of replicas that are reported individually for a broken invariant. Further replicas are only reported as offline.
-/// The limit is needed because restoring the metadata from a backup can make every replica break an invariant.
+/// The maximum number of replicas that are reported individually for a broken invariant. Further
+/// replicas are only reported as offline. The limit is needed because restoring the metadata from a
+/// backup can make every replica break an invariant.
 const REPORTED_INVARIANT_VIOLATIONS_MAX: usize = 20;
-/// This is longer than a broker's default session, for which writes may wait in an ordinary failover.
+/// This is longer than a broker's default session, for which writes may wait in an ordinary
+/// failover.
 const WRITES_STALLED_AFTER: Duration = Duration::from_secs(10);
 
 pub(super) fn disk_problems(broker: &Broker) -> Vec<Problem> {
@@ -152,7 +154,8 @@ fn damage_problem_code(replica: &Troubled) -> Code {
     }
 }
 
-/// Reports this broker's replicas that the metadata show as offline. Damaged replicas are left out, as they are reported separately.
+/// Reports this broker's replicas that the metadata show as offline. Damaged replicas are left out,
+/// as they are reported separately.
 pub(super) fn offline_replicas_problem(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
     let own = image.brokers().find(broker.id)?;
     problem_for_matching_partitions(

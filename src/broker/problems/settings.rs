@@ -1,4 +1,5 @@
-//! Reports settings that have no effect or are unsafe. The messages never include a value that may be a secret (invariant A3).
+//! Reports settings that have no effect or are unsafe. The messages never include a value that may
+//! be a secret (invariant A3).
 
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
 use ottla_config::{
@@ -10,7 +11,8 @@ use ottla_telemetry::problems::{Code, Problem};
 
 use crate::Broker;
 
-/// The maximum number of topic settings reported per category (unused or unsafe), because many topics may have the same mistake.
+/// The maximum number of topic settings reported per category (unused or unsafe), because many
+/// topics may have the same mistake.
 const REPORTED_TOPIC_SETTINGS_MAX: usize = 20;
 const FLUSH_MESSAGES_KEY: &str = topic_keys::FLUSH_MESSAGES.key.name;
 
@@ -40,7 +42,8 @@ pub(crate) fn node_setting_problems(broker: &Broker, image: &MetadataImage) -> V
     found
 }
 
-/// Checks the cluster-wide dynamic defaults, and the settings of the topics for which `is_visible` holds.
+/// Checks the cluster-wide dynamic defaults, and the settings of the topics for which `is_visible`
+/// holds.
 pub(crate) fn cluster_setting_problems(
     broker: &Broker,
     image: &MetadataImage,
@@ -99,7 +102,8 @@ fn static_setting_problems(config: &NodeConfig) -> Vec<Problem> {
     idle.chain(warnings).collect()
 }
 
-/// Reports the node's static settings that have no effect because the cluster's metadata take precedence.
+/// Reports the node's static settings that have no effect because the cluster's metadata take
+/// precedence.
 fn overridden_setting_problems(config: &NodeConfig, image: &MetadataImage) -> Vec<Problem> {
     let mut found = Vec::new();
     if config.security.authorizer.is_some() && !is_enforced(image) {
@@ -142,8 +146,9 @@ fn overridden_setting_problems(config: &NodeConfig, image: &MetadataImage) -> Ve
     found
 }
 
-/// Reports dynamic settings that have no effect, each with the command that removes it. `flag` is appended to that command: ` --id N` for
-/// one broker's settings, or an empty string for the cluster's defaults.
+/// Reports dynamic settings that have no effect, each with the command that removes it. `flag` is
+/// appended to that command: ` --id N` for one broker's settings, or an empty string for the
+/// cluster's defaults.
 fn unused_dynamic_setting_problems(overrides: Option<&Overrides>, flag: &str) -> Vec<Problem> {
     let keys = overrides.into_iter().flat_map(Overrides::keys);
     let stored =

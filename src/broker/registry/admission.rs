@@ -16,16 +16,17 @@ use ottla_wire::error_code::ErrorCode;
 use super::{Origin, RestRequest, route};
 use crate::context::Context;
 
-/// How long a cached schema id is trusted. Its next use after that checks it against the registry again. The id stays valid unless the
-/// registry refuses it, so producers that use cached ids keep working while the registry is unavailable.
+/// How long a cached schema id is trusted. Its next use after that checks it against the registry
+/// again. The id stays valid unless the registry refuses it, so producers that use cached ids keep
+/// working while the registry is unavailable.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// How long a produce request waits for the schema registry to confirm that a cached schema id is still valid.
-/// After this timeout, the id is accepted.
+/// How long a produce request waits for the schema registry to confirm that a cached schema id is
+/// still valid. After this timeout, the id is accepted.
 const RECHECK_TIMEOUT: Duration = Duration::from_millis(100);
 const CACHED_IDS_MAX: usize = 100_000;
 
-/// The cache of valid schema ids. The key is the path of the registry request that validates an id, such as
-/// `/schemas/ids/7/valid?subject=t-value`. The value is the time of the last check.
+/// The cache of valid schema ids. The key is the path of the registry request that validates an id,
+/// such as `/schemas/ids/7/valid?subject=t-value`. The value is the time of the last check.
 #[derive(Debug, Default)]
 pub(super) struct ValidIdCache(Mutex<HashMap<String, MonoMillis>>);
 
@@ -33,7 +34,8 @@ fn lock_valid_ids(cx: &Context) -> MutexGuard<'_, HashMap<String, MonoMillis>> {
     cx.broker.schemas.valid_ids.0.lock()
 }
 
-/// Checks that the schema `id` is valid for `topic`. `part` says where the record uses the id, and is either "key" or "value".
+/// Checks that the schema `id` is valid for `topic`. `part` says where the record uses the id, and
+/// is either "key" or "value".
 pub(crate) async fn check_schema_id(
     cx: &Context,
     topic: &str,
@@ -98,7 +100,8 @@ async fn validate_with_registry(node: Context, target: String) -> Result<(), (Er
     }
     let (code, message) = reply.error().unwrap_or_default();
     if reply.status >= 500 || code == Code::Disabled as u64 {
-        // The registry is unavailable or disabled. Report `NOT_ENOUGH_REPLICAS`, because producers retry after that error.
+        // The registry is unavailable or disabled. Report `NOT_ENOUGH_REPLICAS`, because producers
+        // retry after that error.
         return Err((ErrorCode::NotEnoughReplicas, message));
     }
     valid_ids.remove(&request.target);

@@ -1,7 +1,8 @@
-//! Thread pools that parse and compare schemas, so that this work does not block the schema registry's own thread.
+//! Thread pools that parse and compare schemas, so that this work does not block the schema
+//! registry's own thread.
 //!
-//! Two measures limit how much a slow request delays the others: small and large schemas have separate pools, and the requests in one
-//! pool take turns.
+//! Two measures limit how much a slow request delays the others: small and large schemas have
+//! separate pools, and the requests in one pool take turns.
 
 use std::time::Duration;
 
@@ -13,23 +14,27 @@ use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
 use crate::thread_pool::ThreadPool;
 
-/// The threads for small schemas parse or compare at most this many bytes of schema text in one step, which takes tens of milliseconds.
-/// Larger steps go to the threads for large schemas.
+/// The threads for small schemas parse or compare at most this many bytes of schema text in one
+/// step, which takes tens of milliseconds. Larger steps go to the threads for large schemas.
 const SMALL_SCHEMA_BYTES_MAX: usize = 32 << 10;
 const THREADS_PER_POOL: usize = 2;
 /// Parsing a schema of the largest size can take 100 MiB.
 const MEMORY_PER_LARGE_SCHEMA_THREAD: usize = 512 << 20;
-/// A parsed schema takes up to 60 times as much memory as its text, so the cache takes about an eighth of the memory at most.
+/// A parsed schema takes up to 60 times as much memory as its text, so the cache takes about an
+/// eighth of the memory at most.
 const MEMORY_PER_CACHED_BYTE: usize = 512;
 const LARGE_SCHEMA_THREAD_NICENESS: i32 = 5;
 const SMALL_SCHEMA_CALLS_MAX: usize = 1024;
-/// The maximum number of pending registry calls with large schemas. A broker forwards each such call over a separate connection,
-/// and opens at most `ALONE_MAX` of these connections to the registry. This limit leaves half of them for other calls.
+/// The maximum number of pending registry calls with large schemas. A broker forwards each such
+/// call over a separate connection, and opens at most `ALONE_MAX` of these connections to the
+/// registry. This limit leaves half of them for other calls.
 const LARGE_SCHEMA_CALLS_MAX: usize = ALONE_MAX / 2;
-/// Once a registry call has run this long on a parser thread, it finishes its current `Work::step` and goes to the back of the queue.
+/// Once a registry call has run this long on a parser thread, it finishes its current `Work::step`
+/// and goes to the back of the queue.
 const TURN_DURATION: Duration = Duration::from_millis(10);
 
-/// The thread pools for parsing small and large schemas. Threads start on demand, and exit after being idle for a while.
+/// The thread pools for parsing small and large schemas. Threads start on demand, and exit after
+/// being idle for a while.
 #[derive(Debug)]
 pub(super) struct ParserPools {
     small: ParserPool,
@@ -75,7 +80,8 @@ impl Default for ParserPools {
 }
 
 impl ParserPools {
-    /// Runs `work` to completion. It starts in the thread pool for small schemas, and moves to the pool for large schemas if necessary.
+    /// Runs `work` to completion. It starts in the thread pool for small schemas, and moves to the
+    /// pool for large schemas if necessary.
     ///
     /// # Errors
     /// Too many calls are waiting for a pool.
@@ -89,8 +95,9 @@ impl ParserPools {
 }
 
 impl ParserPool {
-    /// Runs `work` on this pool's threads, and returns `None` when it is done. If a step of the work has more input than this pool accepts
-    /// (`step_bytes_max`), stops before that step and returns the remaining work.
+    /// Runs `work` on this pool's threads, and returns `None` when it is done. If a step of the
+    /// work has more input than this pool accepts (`step_bytes_max`), stops before that step and
+    /// returns the remaining work.
     async fn run_in_turns(&self, mut work: Work) -> Result<Option<Work>, Refusal> {
         let _slot = self.reserve_slot()?;
         loop {

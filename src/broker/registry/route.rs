@@ -24,11 +24,12 @@ use crate::context::Context;
 use crate::handler::create_topics::{request_auto_creation, topic_with_defaults};
 use crate::peers::ConnectionKind;
 
-/// How long a schema registry call is retried. An attempt that is still running at the end of this time is not interrupted.
+/// How long a schema registry call is retried. An attempt that is still running at the end of this
+/// time is not interrupted.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(8);
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(200));
-/// The time after which a registry call fails instead of parsing more schemas. Other clients may keep adding schemas to the same subject,
-/// so without this limit the parsing might never finish.
+/// The time after which a registry call fails instead of parsing more schemas. Other clients may
+/// keep adding schemas to the same subject, so without this limit the parsing might never finish.
 const PARSE_TIMEOUT: Duration = Duration::from_secs(SLOW_ANSWER_WITHIN.as_secs() / 2);
 /// The `max.message.bytes` of `_schemas`. It fits the largest schema, including JSON escapes.
 const BATCH_BYTES_MAX: &str = "8388608";
@@ -117,8 +118,8 @@ async fn call_leader_once(
     }
 }
 
-/// If the schema registry could not answer `call` because schemas must first be parsed or compared, does that work and returns `true`.
-/// The caller must then submit `call` to the registry again.
+/// If the schema registry could not answer `call` because schemas must first be parsed or compared,
+/// does that work and returns `true`. The caller must then submit `call` to the registry again.
 async fn parse_schemas_if_needed(
     broker: &Broker,
     call: &Call,
@@ -213,8 +214,9 @@ async fn ask_local_registry(
     if !call.is_timeless() {
         check_metadata_is_current(broker)?;
     }
-    // A broker without a controller or current metadata may have lost the leadership of `_schemas`, and may lack the newest schemas.
-    // Such a broker answers "unavailable" below, in place of a refusal such as "schema not found".
+    // A broker without a controller or current metadata may have lost the leadership of `_schemas`,
+    // and may lack the newest schemas. Such a broker answers "unavailable" below, in place of a
+    // refusal such as "schema not found".
     let currency = check_in_sync_with_controller(broker);
     schemas.ensure_thread_started()?;
     let reply = schemas
@@ -273,10 +275,11 @@ fn build_registry_request(broker: &Broker, origin: &Origin, call: &Arc<Call>) ->
     }
 }
 
-/// Returns an error message if the registry must refuse changes because a mirror is configured to copy `_schemas` into this cluster.
-/// A mirror that has been promoted (made writable) is ignored.
+/// Returns an error message if the registry must refuse changes because a mirror is configured to
+/// copy `_schemas` into this cluster. A mirror that has been promoted (made writable) is ignored.
 ///
-/// Invariant G2: such a cluster must not create its own `_schemas`, because the mirror may later have to copy that topic from the source.
+/// Invariant G2: such a cluster must not create its own `_schemas`, because the mirror may later
+/// have to copy that topic from the source.
 fn mirror_read_only_reason(broker: &Broker, image: &MetadataImage) -> Option<String> {
     let selects = broker.schemas.selects.get();
     let (name, _) = image.mirrors().iter().find(|(_, it)| {
@@ -289,8 +292,9 @@ fn mirror_read_only_reason(broker: &Broker, image: &MetadataImage) -> Option<Str
     ))
 }
 
-/// Asks the controller to create `_schemas`. Returns an "unavailable" error even on success, so that the registry call is retried.
-/// The client sees that error only if the topic does not appear before the retries end.
+/// Asks the controller to create `_schemas`. Returns an "unavailable" error even on success, so
+/// that the registry call is retried. The client sees that error only if the topic does not appear
+/// before the retries end.
 async fn request_topic_creation(cx: &Context) -> Refusal {
     let settings = TOPIC_SETTINGS.into_iter().chain([
         ("max.message.bytes", BATCH_BYTES_MAX),

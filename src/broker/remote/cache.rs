@@ -1,11 +1,16 @@
-//! Decides which chunks (objects of tiered storage) the local disk cache downloads, keeps and evicts. Pure: it uses no I/O and no clock.
+//! Decides which chunks (objects of tiered storage) the local disk cache downloads, keeps and
+//! evicts. Pure: it uses no I/O and no clock.
 //!
-//! A reader that needs a chunk adds a request to `chunk_requests`. The tiering thread collects the requests, reserves room with `begin`,
-//! downloads the chunk, and calls `finish`, which wakes the waiting readers.
+//! A reader that needs a chunk adds a request to `chunk_requests`. The tiering thread collects the
+//! requests, reserves room with `begin`, downloads the chunk, and calls `finish`, which wakes the
+//! waiting readers.
 //!
-//! - The total size of the chunks, including running downloads, stays within the capacity, unless a single chunk exceeds the capacity.
-//! - A requested chunk stays until its reader has had time to read it, so that many readers cannot starve each other.
-//! - If the cache cannot hold a chunk for every reader, some readers wait. Evicting half-read chunks would cost a download per fetch.
+//! - The total size of the chunks, including running downloads, stays within the capacity, unless a
+//!   single chunk exceeds the capacity.
+//! - A requested chunk stays until its reader has had time to read it, so that many readers cannot
+//!   starve each other.
+//! - If the cache cannot hold a chunk for every reader, some readers wait. Evicting half-read
+//!   chunks would cost a download per fetch.
 //! - Invariant S9: a chunk is served only for a limited time after its file was verified.
 
 use std::collections::BTreeMap;
@@ -19,15 +24,18 @@ use ottla_storage::fs::File;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{LogView, Offset};
 
-/// The maximum number of cached chunks. The number is limited because each chunk holds a file descriptor.
+/// The maximum number of cached chunks. The number is limited because each chunk holds a file
+/// descriptor.
 const CHUNKS_MAX: usize = 512;
 const CHUNK_REQUESTS_MAX: usize = 4096;
 const REMEMBERED_EVICTIONS_MAX: usize = 4096;
 
-/// How long a cached chunk may be served after its file was verified. A chunk in use is verified again after half of this time.
+/// How long a cached chunk may be served after its file was verified. A chunk in use is verified
+/// again after half of this time.
 const VERIFICATION_VALID_FOR: Duration = Duration::from_secs(10);
 
-/// The minimum time for which a requested chunk is protected from eviction while it waits for its first fetch.
+/// The minimum time for which a requested chunk is protected from eviction while it waits for its
+/// first fetch.
 const EVICTION_DELAY_BEFORE_FIRST_READ: Duration = Duration::from_secs(20);
 /// The minimum time for which a partly read chunk is protected from eviction after each fetch.
 const EVICTION_DELAY_BETWEEN_READS: Duration = Duration::from_secs(2);
@@ -43,9 +51,11 @@ const INITIAL_READ_AHEAD_CHUNKS: usize = 2;
 /// How many chunks are read ahead once a reader has continued from one chunk into the next.
 const SEQUENTIAL_READ_AHEAD_CHUNKS: usize = 10;
 
-/// A position in tiered storage: `(partition, lineage, offset)`. The cache stores each chunk under the position of its end offset.
+/// A position in tiered storage: `(partition, lineage, offset)`. The cache stores each chunk under
+/// the position of its end offset.
 ///
-/// The lineage (`RemoteLog::lineage`) changes when a chunk is replaced, so a position always refers to the same chunk.
+/// The lineage (`RemoteLog::lineage`) changes when a chunk is replaced, so a position always refers
+/// to the same chunk.
 pub type Place = (ReplicaKey, u64, Offset);
 
 /// A chunk (an object of tiered storage) that has been downloaded to the local disk.
@@ -86,11 +96,11 @@ struct CachedChunk {
 #[derive(Debug)]
 pub enum Need {
     Nothing,
-    /// The caller must not download the chunk now, because the cache has no room. A read-ahead also gets this answer if the cache was
-    /// recently full or has recently evicted this chunk.
+    /// The caller must not download the chunk now, because the cache has no room. A read-ahead also
+    /// gets this answer if the cache was recently full or has recently evicted this chunk.
     Room,
-    /// The caller must download the chunk. The list holds the chunks that were evicted to make room. The caller must drop them, which
-    /// closes their files.
+    /// The caller must download the chunk. The list holds the chunks that were evicted to make
+    /// room. The caller must drop them, which closes their files.
     Download(Vec<Stored>),
     Verification(Stored),
 }
@@ -98,14 +108,18 @@ pub enum Need {
 #[derive(Debug, Default)]
 pub struct Cache {
     entries: BTreeMap<Place, CachedChunk>,
-    /// The pending download requests. Each holds a position that a reader wants, and the number of chunks to read ahead from there.
+    /// The pending download requests. Each holds a position that a reader wants, and the number of
+    /// chunks to read ahead from there.
     chunk_requests: BTreeMap<Place, usize>,
-    /// Remembers chunks that were evicted before they had been read to the end. Their files are gone. The cache does not read such a chunk
-    /// ahead again, and uses these entries to adapt its eviction delay to slow readers.
+    /// Remembers chunks that were evicted before they had been read to the end. Their files are
+    /// gone. The cache does not read such a chunk ahead again, and uses these entries to adapt its
+    /// eviction delay to slow readers.
     evicted: BTreeMap<Place, CachedChunk>,
-    /// How long chunks are protected from eviction to allow for slow readers, and when that duration was last set.
+    /// How long chunks are protected from eviction to allow for slow readers, and when that
+    /// duration was last set.
     eviction_delay: Option<(Duration, MonoMillis)>,
-    /// The last time that the cache had no room for a chunk that a reader was waiting for. Read-ahead pauses briefly after this time.
+    /// The last time that the cache had no room for a chunk that a reader was waiting for.
+    /// Read-ahead pauses briefly after this time.
     crowded_at: Option<MonoMillis>,
     wakeup_count: u64,
     waiting: Vec<Waker>,
@@ -123,7 +137,8 @@ impl CachedChunk {
             ChunkUsage::Read if is_awaited && self.unfinished_at.is_none() => {
                 EVICTION_DELAY_BETWEEN_READS
             }
-            // A larger chunk costs more to download again, so it is protected for at least one second per MiB.
+            // A larger chunk costs more to download again, so it is protected for at least one
+            // second per MiB.
             ChunkUsage::Read if is_awaited => EVICTION_DELAY_BETWEEN_READS
                 .max(Duration::from_secs(self.bytes >> 20))
                 .max(learned),
@@ -136,8 +151,9 @@ impl CachedChunk {
 }
 
 impl Cache {
-    /// Returns the chunk of tiered data that contains `offset`, if the chunk is cached and was verified recently. Otherwise asks the
-    /// tiering thread for the chunk and returns `None`. If `reads_on` is true, the request also asks for read-ahead.
+    /// Returns the chunk of tiered data that contains `offset`, if the chunk is cached and was
+    /// verified recently. Otherwise asks the tiering thread for the chunk and returns `None`. If
+    /// `reads_on` is true, the request also asks for read-ahead.
     pub(super) fn get_or_request(
         &mut self,
         now: MonoMillis,
@@ -191,8 +207,9 @@ impl Cache {
         view
     }
 
-    /// Called on a cache miss. If the missing chunk was evicted between two fetches of a slow reader, raises the time for which chunks are
-    /// protected from eviction. That time rises to twice the interval between the two fetches, but not above `EVICTION_DELAY_MAX`.
+    /// Called on a cache miss. If the missing chunk was evicted between two fetches of a slow
+    /// reader, raises the time for which chunks are protected from eviction. That time rises to
+    /// twice the interval between the two fetches, but not above `EVICTION_DELAY_MAX`.
     fn adapt_eviction_delay(&mut self, now: MonoMillis, place: Place) {
         let (key, lineage, offset) = place;
         let mut later = self
@@ -228,8 +245,9 @@ impl Cache {
         std::mem::take(&mut self.chunk_requests)
     }
 
-    /// Decides whether the caller must download the chunk at `place`, or verify its cached copy. For a download, room is reserved in the
-    /// cache. After the download or the verification, the caller must call [`Self::finish`].
+    /// Decides whether the caller must download the chunk at `place`, or verify its cached copy.
+    /// For a download, room is reserved in the cache. After the download or the verification, the
+    /// caller must call [`Self::finish`].
     ///
     /// `is_awaited` is false if the chunk is only being read ahead.
     pub fn begin(
@@ -248,7 +266,8 @@ impl Cache {
             entry.is_busy |= stale.is_some();
             return stale.map_or(Need::Nothing, Need::Verification);
         }
-        // Skip a read-ahead that would probably be evicted unread: the cache was full a moment ago, or has recently evicted this chunk.
+        // Skip a read-ahead that would probably be evicted unread: the cache was full a moment ago,
+        // or has recently evicted this chunk.
         let is_crowded = self
             .crowded_at
             .is_some_and(|it| now.since(it) < EVICTION_DELAY_BETWEEN_READS);
@@ -301,7 +320,8 @@ impl Cache {
         Need::Download(evicted)
     }
 
-    /// Completes a chunk's download or verification, and wakes the waiting readers. After a failure, pass `None` to remove the chunk.
+    /// Completes a chunk's download or verification, and wakes the waiting readers. After a
+    /// failure, pass `None` to remove the chunk.
     pub fn finish(&mut self, now: MonoMillis, place: Place, stored: Option<Stored>) {
         match self.entries.get_mut(&place).filter(|_| stored.is_some()) {
             Some(entry) => {
@@ -374,7 +394,8 @@ mod tests {
         MonoMillis::from_millis(seconds * 1000)
     }
 
-    /// Loads the chunk of ten offsets at `start` into a cache with room for two chunks. Returns whether there was room.
+    /// Loads the chunk of ten offsets at `start` into a cache with room for two chunks. Returns
+    /// whether there was room.
     fn load_chunk(cache: &mut Cache, now: MonoMillis, start: u32, is_awaited: bool) -> bool {
         let need = cache.begin(
             now,
@@ -431,7 +452,8 @@ mod tests {
         );
     }
 
-    /// Regression: a chunk was evicted during each pause of its reader, and downloaded again for the next fetch.
+    /// Regression: a chunk was evicted during each pause of its reader, and downloaded again for
+    /// the next fetch.
     #[test]
     fn slow_readers_do_not_thrash_a_small_cache() {
         for pause in [3, 8, 45] {

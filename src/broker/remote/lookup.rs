@@ -14,8 +14,8 @@ use crate::{Broker, ToErrorCode as _};
 type LookupResult = Result<Option<TimestampHit>, ErrorCode>;
 
 impl Broker {
-    /// Finds the first record at or after `timestamp`, or the first record with the highest timestamp if `timestamp` is `None`.
-    /// `deadline` limits only the search in the object store.
+    /// Finds the first record at or after `timestamp`, or the first record with the highest
+    /// timestamp if `timestamp` is `None`. `deadline` limits only the search in the object store.
     pub(crate) async fn find_by_timestamp(
         &self,
         key: ReplicaKey,
@@ -110,8 +110,9 @@ impl Broker {
             .await
         {
             Some(found) => found,
-            // The search needs more work than `FIRST_ATTEMPT_BUDGET` allows, so repeat it in a thread pool.
-            // The pools have only a few threads, which limits the memory used for decompression.
+            // The search needs more work than `FIRST_ATTEMPT_BUDGET` allows, so repeat it in a
+            // thread pool. The pools have only a few threads, which limits the memory used for
+            // decompression.
             None => self.worker_pools.run_with_growing_budget(search).await,
         };
         found.map_err(|error| {

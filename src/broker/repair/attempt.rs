@@ -14,15 +14,15 @@ use super::search::{Answer, MissingRangeSearch, Step};
 use super::{ranges, replicas_to_ask};
 use crate::Broker;
 
-/// After each failed attempt, a repair asks for responses of half the previous size, so that a response can cross a slow link before
-/// the timeout. The size is halved at most this many times.
+/// After each failed attempt, a repair asks for responses of half the previous size, so that a
+/// response can cross a slow link before the timeout. The size is halved at most this many times.
 const RESPONSE_SIZE_HALVINGS_MAX: u32 = 5;
-/// How many consecutive repair attempts may fail without a warning. These attempts take several seconds in total. The next failure logs
-/// why the repair is stuck.
+/// How many consecutive repair attempts may fail without a warning. These attempts take several
+/// seconds in total. The next failure logs why the repair is stuck.
 const FAILURES_BEFORE_WARNING: u32 = 6;
 
-/// Tries once to repair the replica's missing offset ranges, and returns whether the attempt made progress.
-/// `failures` is the number of consecutive earlier attempts without progress.
+/// Tries once to repair the replica's missing offset ranges, and returns whether the attempt made
+/// progress. `failures` is the number of consecutive earlier attempts without progress.
 pub(super) async fn run(broker: &Broker, replica: &Replica, failures: u32) -> bool {
     if replica.condition().is_none() {
         replica.ask_open();
@@ -55,7 +55,8 @@ struct Attempt<'a> {
     piece_bytes: i32,
     has_repaired: bool,
     lost: Vec<Range<Offset>>,
-    /// The replicas to which a request has failed, by broker id, each with the reason. The reasons are logged if the repair stays stuck.
+    /// The replicas to which a request has failed, by broker id, each with the reason. The reasons
+    /// are logged if the repair stays stuck.
     obstacles: BTreeMap<BrokerId, String>,
     /// Why the repair from the source cluster of a mirrored topic has failed.
     source_obstacle: Option<String>,
@@ -96,7 +97,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Asks the replica on broker `donor` for the missing offsets, and writes the batches that it sends into the log.
+    /// Asks the replica on broker `donor` for the missing offsets, and writes the batches that it
+    /// sends into the log.
     async fn repair_from_replica(&mut self, donor: BrokerId, need: Need) -> Result<Answer, String> {
         let key = self.replica.key();
         let lent = donor::request_batches(self.broker, donor, key, &need, self.piece_bytes).await?;
@@ -121,7 +123,8 @@ impl Attempt<'_> {
         Ok(Answer::Supplied { end })
     }
 
-    /// Restores as much of `need` as possible from tiered storage. Returns the part of `need` that lies beyond the uploaded offsets.
+    /// Restores as much of `need` as possible from tiered storage. Returns the part of `need` that
+    /// lies beyond the uploaded offsets.
     async fn repair_from_remote_log(&mut self, mut need: Need) -> Range<Offset> {
         let key = self.replica.key();
         let remote = &self.broker.remote;
@@ -153,8 +156,9 @@ impl Attempt<'_> {
         beyond
     }
 
-    /// Restores as many of the missing offsets in `need` as possible from the backups. Returns the offsets after the last restored record,
-    /// or the whole range if nothing was restored. Gaps before the last restored record are left to the next repair attempt.
+    /// Restores as many of the missing offsets in `need` as possible from the backups. Returns the
+    /// offsets after the last restored record, or the whole range if nothing was restored. Gaps
+    /// before the last restored record are left to the next repair attempt.
     async fn repair_from_backups(&mut self, mut need: Need) -> Range<Offset> {
         let key = self.replica.key();
         while let Ok(Some((start, lent @ Lent::Records { end, .. }))) = self
@@ -180,8 +184,9 @@ impl Attempt<'_> {
         need.offsets
     }
 
-    /// Restores as much of `need` as possible from the source cluster of a mirrored topic. Returns the offsets that are still missing.
-    /// Returns `None` after a failure: the source may still have the records, so they must not be reported as lost.
+    /// Restores as much of `need` as possible from the source cluster of a mirrored topic. Returns
+    /// the offsets that are still missing. Returns `None` after a failure: the source may still
+    /// have the records, so they must not be reported as lost.
     async fn repair_from_mirror_source(&mut self, mut need: Need) -> Option<Range<Offset>> {
         let key = self.replica.key();
         let obstacle = loop {

@@ -1,4 +1,5 @@
-//! Requests batches from another replica (a *donor*) with `ReadLogRange`, and converts the responses to and from their wire form.
+//! Requests batches from another replica (a *donor*) with `ReadLogRange`, and converts the
+//! responses to and from their wire form.
 
 use bytes::Bytes;
 use ottla_metadata::{BrokerId, MetadataImage};
@@ -10,10 +11,12 @@ use ottla_wire::records::Records;
 
 use crate::Broker;
 
-/// The maximum size of the batches in one `ReadLogRange` response. The first batch is returned even if it is larger.
+/// The maximum size of the batches in one `ReadLogRange` response. The first batch is returned even
+/// if it is larger.
 pub(crate) const RANGE_RESPONSE_BYTES_MAX: i32 = 32 << 20;
 
-/// This constant and the next two are the values of the `outcome` field of a `ReadLogRange` response.
+/// This constant and the next two are the values of the `outcome` field of a `ReadLogRange`
+/// response.
 const OUTCOME_RECORDS_FOUND: i8 = 0;
 const OUTCOME_RECORDS_DELETED: i8 = 1;
 const OUTCOME_RECORDS_MISSING: i8 = 2;
@@ -55,7 +58,8 @@ fn parse_response(response: &ReadLogRangeResponse<'_>) -> Result<Lent, String> {
 }
 
 /// Asks the replica on broker `donor` for the batches in `need.offsets`.
-/// The call fails at once if `donor` is fenced, so that the caller can ask the next replica without delay.
+/// The call fails at once if `donor` is fenced, so that the caller can ask the next replica without
+/// delay.
 pub(super) async fn request_batches(
     broker: &Broker,
     donor: BrokerId,

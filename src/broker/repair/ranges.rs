@@ -1,4 +1,5 @@
-//! Arithmetic on sets of offsets. A set is a list of ranges in ascending order that do not overlap. Pure: it uses no I/O and no clock.
+//! Arithmetic on sets of offsets. A set is a list of ranges in ascending order that do not overlap.
+//! Pure: it uses no I/O and no clock.
 
 use std::ops::Range;
 
@@ -18,7 +19,8 @@ pub(super) fn sort_and_merge(ranges: impl Iterator<Item = Range<Offset>>) -> Vec
     ranges
 }
 
-/// Splits the ranges of `set` at the boundaries of `other`. Each part is paired with `true` if the part lies inside `other`.
+/// Splits the ranges of `set` at the boundaries of `other`. Each part is paired with `true` if the
+/// part lies inside `other`.
 pub(super) fn split_by_overlap(
     set: &[Range<Offset>],
     other: &[Range<Offset>],

@@ -1,7 +1,8 @@
 //! Schedules the next repair attempt of each damaged replica. Pure: it uses no I/O and no clock.
 //!
-//! At most one attempt per replica runs at a time. The pause doubles after each attempt that repairs nothing, up to a maximum.
-//! The pause is reset when an attempt makes progress, or when the replica's missing offset ranges change.
+//! At most one attempt per replica runs at a time. The pause doubles after each attempt that
+//! repairs nothing, up to a maximum. The pause is reset when an attempt makes progress, or when the
+//! replica's missing offset ranges change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -17,7 +18,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_
 #[derive(Debug, Default)]
 pub(super) struct RepairSchedule {
     damaged: BTreeMap<ReplicaKey, ScheduledRepair>,
-    /// The damaged replicas with no repair attempt running, ordered by the time at which their next attempt is due.
+    /// The damaged replicas with no repair attempt running, ordered by the time at which their next
+    /// attempt is due.
     waiting: BTreeSet<(MonoMillis, ReplicaKey)>,
     running: BTreeSet<ReplicaKey>,
 }
@@ -25,14 +27,16 @@ pub(super) struct RepairSchedule {
 #[derive(Debug)]
 struct ScheduledRepair {
     holes: Vec<Range<Offset>>,
-    /// The pause before the next attempt. It grows with each consecutive attempt that repaired nothing.
+    /// The pause before the next attempt. It grows with each consecutive attempt that repaired
+    /// nothing.
     backoff: Backoff,
     due: MonoMillis,
 }
 
 impl RepairSchedule {
     /// Replaces the set of damaged replicas and their missing offset ranges.
-    /// A repair is due at once for a newly damaged replica, and for a replica whose missing ranges have changed.
+    /// A repair is due at once for a newly damaged replica, and for a replica whose missing ranges
+    /// have changed.
     pub(super) fn set_damaged_replicas(
         &mut self,
         damaged: BTreeMap<ReplicaKey, Vec<Range<Offset>>>,
@@ -57,7 +61,8 @@ impl RepairSchedule {
         self.waiting.first().map(|(due, _)| *due)
     }
 
-    /// If a repair attempt is due, marks it as running. Returns the replica and the number of its consecutive failed attempts.
+    /// If a repair attempt is due, marks it as running. Returns the replica and the number of its
+    /// consecutive failed attempts.
     pub(super) fn start_due_attempt(&mut self, now: MonoMillis) -> Option<(ReplicaKey, u32)> {
         self.next_attempt_time().filter(|due| *due <= now)?;
         let (_, key) = self.waiting.pop_first()?;

@@ -1,27 +1,32 @@
-//! Plans how to fill a *hole*, which is an offset range that a damaged log lacks. The batches come from the partition's other replicas,
-//! called *donors*. Pure: it uses no I/O and no clock.
+//! Plans how to fill a *hole*, which is an offset range that a damaged log lacks. The batches come
+//! from the partition's other replicas, called *donors*. Pure: it uses no I/O and no clock.
 //!
-//! - The search moves from the start of the hole to its end. At each offset, the donors are asked in order until a donor has the
-//!   batches. Several donors that are damaged themselves can thus each supply a part.
+//! - The search moves from the start of the hole to its end. At each offset, the donors are asked
+//!   in order until a donor has the batches. Several donors that are damaged themselves can thus
+//!   each supply a part.
 //! - Offsets count as lost only if every donor has answered that it lacks them.
-//! - If a donor has deleted the offsets through retention, the other donors are still asked. The search reports the offsets as deleted
-//!   only if no donor has them.
+//! - If a donor has deleted the offsets through retention, the other donors are still asked. The
+//!   search reports the offsets as deleted only if no donor has them.
 
 use std::ops::Range;
 
 use ottla_metadata::BrokerId;
 use ottla_storage::Offset;
 
-/// A step in the search for missing offsets: either a request that the caller must send, or the result for some of the offsets.
+/// A step in the search for missing offsets: either a request that the caller must send, or the
+/// result for some of the offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The caller must ask the given broker for these offsets, and pass the [`Answer`] back to the search.
+    /// The caller must ask the given broker for these offsets, and pass the [`Answer`] back to the
+    /// search.
     Ask(BrokerId, Range<Offset>),
-    /// The given broker has deleted these offsets, for example through retention, and no other replica has them.
+    /// The given broker has deleted these offsets, for example through retention, and no other
+    /// replica has them.
     Deleted(BrokerId, Range<Offset>),
     /// Every other replica has answered that it lacks these offsets.
     Lost(Range<Offset>),
-    /// The listed brokers gave no usable answer, so they may still have these offsets. The other replicas do not have them.
+    /// The listed brokers gave no usable answer, so they may still have these offsets. The other
+    /// replicas do not have them.
     Unanswered(Vec<BrokerId>, Range<Offset>),
 }
 
@@ -44,7 +49,8 @@ pub(super) struct MissingRangeSearch {
     /// The missing offsets that the search has not handled yet.
     rest: Range<Offset>,
     donors: Vec<BrokerId>,
-    /// What the other replicas have answered so far about the next missing offset, `rest.start`. `answers[i]` is from `donors[i]`.
+    /// What the other replicas have answered so far about the next missing offset, `rest.start`.
+    /// `answers[i]` is from `donors[i]`.
     answers: Vec<Answer>,
 }
 
@@ -90,7 +96,8 @@ impl MissingRangeSearch {
     pub(super) fn record_answer(&mut self, answer: Answer) {
         debug_assert!(self.answers.len() < self.donors.len(), "no donor was asked");
         match answer {
-            // Treat an answer that does not advance the search as no answer. Otherwise the search would loop forever.
+            // Treat an answer that does not advance the search as no answer. Otherwise the search
+            // would loop forever.
             Answer::Supplied { end: next }
             | Answer::Deleted { log_start: next }
             | Answer::Lacks { until: next }
@@ -128,8 +135,9 @@ mod tests {
         Answer::Lacks { until }
     }
 
-    /// Runs a search for the offsets 10..20 on brokers 1 and 2, and returns every step other than `Step::Ask`.
-    /// `script` lists the expected requests as `(broker, first offset, answer to give)`.
+    /// Runs a search for the offsets 10..20 on brokers 1 and 2, and returns every step other than
+    /// `Step::Ask`. `script` lists the expected requests as
+    /// `(broker, first offset, answer to give)`.
     fn run_scripted_search(script: &[(i32, u32, Answer)]) -> Vec<Step> {
         let mut search = MissingRangeSearch::new(range(10, 20), vec![broker_id(1), broker_id(2)]);
         let mut script = script.iter();

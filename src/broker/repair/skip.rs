@@ -1,7 +1,9 @@
-//! Skips the lost offsets of a partition that this broker leads, so that consumers can continue. Only an operator can request this.
+//! Skips the lost offsets of a partition that this broker leads, so that consumers can continue.
+//! Only an operator can request this.
 //!
-//! The broker first asks the other replicas for the records once more. If a replica has them, nothing is skipped, even with `--force`.
-//! `--force` is required if a replica does not answer, or if a backup or a mirror's source cluster may have the records.
+//! The broker first asks the other replicas for the records once more. If a replica has them,
+//! nothing is skipped, even with `--force`. `--force` is required if a replica does not answer, or
+//! if a backup or a mirror's source cluster may have the records.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -53,10 +55,12 @@ impl SkipError {
     }
 }
 
-/// Gives up the records that the replica has lost, so that readers can skip them. Returns the skipped offset ranges.
+/// Gives up the records that the replica has lost, so that readers can skip them. Returns the
+/// skipped offset ranges.
 ///
-/// Fails if the records can still be recovered from another replica, from a mirror's source cluster or from a backup.
-/// With `force`, only the other replicas are checked, and a replica that does not answer is ignored.
+/// Fails if the records can still be recovered from another replica, from a mirror's source cluster
+/// or from a backup. With `force`, only the other replicas are checked, and a replica that does not
+/// answer is ignored.
 pub(crate) async fn skip_lost_ranges(
     broker: &Broker,
     replica: &Replica,
@@ -105,7 +109,8 @@ pub(crate) async fn skip_lost_ranges(
     Ok(skipped)
 }
 
-/// Fails if another replica returns records for the missing range `hole`. Without `force`, also fails if a replica does not answer.
+/// Fails if another replica returns records for the missing range `hole`. Without `force`, also
+/// fails if a replica does not answer.
 async fn check_no_replica_has_range(
     broker: &Broker,
     replica: &Replica,

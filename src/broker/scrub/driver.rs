@@ -1,4 +1,5 @@
-//! The scrubber's loop. It starts passes over the logs, limits the read rate, and saves the progress of the scheduled pass.
+//! The scrubber's loop. It starts passes over the logs, limits the read rate, and saves the
+//! progress of the scheduled pass.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +17,14 @@ use crate::Broker;
 const PROGRESS_SAVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause before retrying a log that cannot be read yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// The scrubber checks its schedule at least this often, because the schedule follows the wall clock, which may jump.
+/// The scrubber checks its schedule at least this often, because the schedule follows the wall
+/// clock, which may jump.
 const SLEEP_MAX: Duration = Duration::from_hours(1);
 
 /// Runs the scrubber until the future is dropped. Its reads block, so it needs a thread of its own.
 pub async fn run(broker: Arc<Broker>, fs: Arc<dyn Fs>) {
-    // Wait until the broker has applied the current metadata. Before that, a pass would find no replicas and finish at once.
+    // Wait until the broker has applied the current metadata. Before that, a pass would find no
+    // replicas and finish at once.
     let version = broker.metadata.load().version();
     let mut applied = broker.applied.subscribe();
     if applied
@@ -58,7 +61,8 @@ struct Driver<'a> {
     saved_at: MonoMillis,
     scheduled: Option<RunningPass>,
     requested: Option<RunningPass>,
-    /// The process uptime at which the last read started, and the number of bytes charged to the rate limit for that read.
+    /// The process uptime at which the last read started, and the number of bytes charged to the
+    /// rate limit for that read.
     last_step: (Duration, u64),
 }
 
@@ -88,12 +92,14 @@ impl<'a> Driver<'a> {
         driver
     }
 
-    /// Verifies the next part of a log if the schedule and the throttle allow it. Returns how long to wait before the next call.
+    /// Verifies the next part of a log if the schedule and the throttle allow it. Returns how long
+    /// to wait before the next call.
     fn verify_next_part_if_due(&mut self, interval: Option<Duration>, rate: u64) -> Duration {
         self.add_requested_logs();
         let left = self.start_or_stop_scheduled_pass(interval);
-        // Compute the read rate that the scheduled pass needs to finish in time. A pass that was explicitly requested runs first and delays
-        // the scheduled pass, so it must read at least this fast too.
+        // Compute the read rate that the scheduled pass needs to finish in time. A pass that was
+        // explicitly requested runs first and delays the scheduled pass, so it must read at least
+        // this fast too.
         let needed = self
             .scheduled
             .as_ref()
@@ -149,8 +155,9 @@ impl<'a> Driver<'a> {
         self.publish_status();
     }
 
-    /// Starts the scheduled scrub pass if it is due, or resumes it if it was interrupted. Returns the time until the next pass is due.
-    /// If `interval` is `None`, suspends the scheduled pass instead and returns `Duration::MAX`.
+    /// Starts the scheduled scrub pass if it is due, or resumes it if it was interrupted. Returns
+    /// the time until the next pass is due. If `interval` is `None`, suspends the scheduled pass
+    /// instead and returns `Duration::MAX`.
     fn start_or_stop_scheduled_pass(&mut self, interval: Option<Duration>) -> Duration {
         let Some(interval) = interval else {
             if self.scheduled.is_some() {
@@ -162,8 +169,9 @@ impl<'a> Driver<'a> {
         };
         let now = clock::wall();
         if self.progress.started > now {
-            // The last pass seems to have started in the future, so the clock was set back. Count the scrub interval from now. Waiting for
-            // the clock to catch up could suspend scrubbing for years.
+            // The last pass seems to have started in the future, so the clock was set back. Count
+            // the scrub interval from now. Waiting for the clock to catch up could suspend
+            // scrubbing for years.
             self.progress.started = now;
             self.save_progress();
         }
@@ -185,7 +193,8 @@ impl<'a> Driver<'a> {
 
     fn finish_requested_pass(&mut self) {
         let mut shared = self.broker.scrubber.lock();
-        // Do not end the pass if another scrub request has just arrived. Its sender expects this pass to read the newly requested logs.
+        // Do not end the pass if another scrub request has just arrived. Its sender expects this
+        // pass to read the newly requested logs.
         if let Some(running) = self.requested.take_if(|_| shared.request.is_none()) {
             shared.status.requested = finish_pass("requested", running.pass);
         }

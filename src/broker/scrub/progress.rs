@@ -1,6 +1,8 @@
-//! The file `scrub-progress`, which lets a scheduled pass continue after a restart (docs/formats/scrub-progress.md).
+//! The file `scrub-progress`, which lets a scheduled pass continue after a restart
+//! (docs/formats/scrub-progress.md).
 //!
-//! Each usable data directory gets a copy. The file is only a hint: it is never synced, and a damaged one counts as missing.
+//! Each usable data directory gets a copy. The file is only a hint: it is never synced, and a
+//! damaged one counts as missing.
 
 use std::io;
 use std::path::Path;
@@ -16,15 +18,17 @@ const FILE_NAME: &str = "scrub-progress";
 const VERSION: i32 = 0;
 const FILE_BYTES: u64 = 52;
 
-/// The saved progress of the scheduled scrub passes, which check the logs for damage. Of two values, the one that was saved later compares
-/// as greater, unless the clock was set back.
+/// The saved progress of the scheduled scrub passes, which check the logs for damage. Of two
+/// values, the one that was saved later compares as greater, unless the clock was set back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Progress {
-    /// When the last scheduled pass started. Set to the current time if no progress was saved, or if the saved time is in the future.
+    /// When the last scheduled pass started. Set to the current time if no progress was saved, or
+    /// if the saved time is in the future.
     pub(super) started: WallMillis,
     /// When a scheduled pass last finished.
     pub(super) finished: Option<WallMillis>,
-    /// The log and the offset at which the running pass continues. A pass reads the logs in the order of their keys.
+    /// The log and the offset at which the running pass continues. A pass reads the logs in the
+    /// order of their keys.
     pub(super) position: Option<(ReplicaKey, Offset)>,
 }
 

@@ -1,17 +1,19 @@
-//! Decides when the scrubber starts a scheduled pass to verify the logs, and how fast it reads. Pure: it uses no I/O and no clock.
+//! Decides when the scrubber starts a scheduled pass to verify the logs, and how fast it reads.
+//! Pure: it uses no I/O and no clock.
 
 use std::time::Duration;
 
 use ottla_storage::time::WallMillis;
 
-/// Each log counts as at least this many bytes in the throttle, so that a pass over many tiny logs is throttled too.
+/// Each log counts as at least this many bytes in the throttle, so that a pass over many tiny logs
+/// is throttled too.
 pub(super) const THROTTLE_COST_PER_LOG_MIN: u64 = 64 << 10;
-/// A scrub pass that is behind schedule speeds up to at most this multiple of the normal rate. At the normal rate, reading all logs
-/// takes exactly one scrub interval.
+/// A scrub pass that is behind schedule speeds up to at most this multiple of the normal rate. At
+/// the normal rate, reading all logs takes exactly one scrub interval.
 const CATCH_UP_RATE_FACTOR_MAX: u64 = 4;
 
-/// The time until the next scrub pass is due, which is `interval` after the last pass `started`. If that pass is still running, this is
-/// the time in which it should finish.
+/// The time until the next scrub pass is due, which is `interval` after the last pass `started`. If
+/// that pass is still running, this is the time in which it should finish.
 pub(super) fn time_until_next_pass(
     started: WallMillis,
     interval: Duration,
@@ -21,8 +23,9 @@ pub(super) fn time_until_next_pass(
     interval.saturating_sub(Duration::from_millis(elapsed))
 }
 
-/// The bytes per second needed to read `remaining` bytes in the time `left`, capped at `CATCH_UP_RATE_FACTOR_MAX` times the normal
-/// rate. The normal rate is `total` bytes per `interval`.
+/// The bytes per second needed to read `remaining` bytes in the time `left`, capped at
+/// `CATCH_UP_RATE_FACTOR_MAX` times the normal rate. The normal rate is `total` bytes per
+/// `interval`.
 pub(super) fn rate_to_finish_on_time(
     total: u64,
     remaining: u64,

@@ -1,6 +1,7 @@
 //! One pass of the scrubber: it reads its logs in the order of their keys, a small step at a time.
 //!
-//! The pass notes a log's end offset when it starts on that log, and stops there. So the pass finishes however fast producers write.
+//! The pass notes a log's end offset when it starts on that log, and stops there. So the pass
+//! finishes however fast producers write.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use super::Pass;
 use super::schedule::THROTTLE_COST_PER_LOG_MIN;
 
 const READ_BYTES_PER_STEP: u64 = 1 << 20;
-/// How long a pass waits for a log to become readable before skipping it. The log may be opening, or recovering from a crash or damage.
+/// How long a pass waits for a log to become readable before skipping it. The log may be opening,
+/// or recovering from a crash or damage.
 const LOG_READY_TIMEOUT: Duration = Duration::from_mins(2);
 /// If a read fails or finds damage, the scrub retries it up to this many times before moving on.
 const READ_RETRIES_MAX: u32 = 4;
@@ -26,7 +28,8 @@ const READ_RETRIES_MAX: u32 = 4;
 #[derive(Debug)]
 pub(super) struct RunningPass {
     pub(super) pass: Pass,
-    /// The logs that the pass has not started to read, each with the result of `estimate_scrub_bytes`.
+    /// The logs that the pass has not started to read, each with the result of
+    /// `estimate_scrub_bytes`.
     waiting: BTreeMap<ReplicaKey, u64>,
     reading: Option<LogScan>,
     /// The estimated bytes that the whole pass reads. `remaining` is the part that is still unread.
@@ -94,7 +97,8 @@ impl RunningPass {
         }
     }
 
-    /// Resumes an interrupted pass at `offset` in the log `key`. Earlier logs and offsets were already read, and are skipped.
+    /// Resumes an interrupted pass at `offset` in the log `key`. Earlier logs and offsets were
+    /// already read, and are skipped.
     pub(super) fn resume_at(&mut self, key: ReplicaKey, offset: Offset) {
         self.waiting = self.waiting.split_off(&key);
         self.remaining = self.waiting.values().sum();
@@ -175,7 +179,8 @@ impl LogScan {
         }
     }
 
-    /// Verifies the next part of the log. Returns the number of bytes that were read, or `None` at the end of the log.
+    /// Verifies the next part of the log. Returns the number of bytes that were read, or `None` at
+    /// the end of the log.
     fn verify_next_part(
         &mut self,
         replicas: &Replicas,
@@ -187,7 +192,8 @@ impl LogScan {
         let condition = replica.condition();
         let has_holes = |it: &Condition| it.is_suspect || !it.holes.is_empty();
         self.is_damaged |= condition.as_ref().is_some_and(has_holes);
-        // Wait until a damaged log has been rebuilt from its intact batches, so that its missing offsets are known when the pass finishes.
+        // Wait until a damaged log has been rebuilt from its intact batches, so that its missing
+        // offsets are known when the pass finishes.
         let is_suspect = view_if_log_is_open(replica).is_some_and(|log| log.is_suspect());
         if is_suspect || condition.map_or(self.is_damaged, |it| it.is_suspect) {
             replica.ask_open();
@@ -199,8 +205,9 @@ impl LogScan {
         let (scrubbed, log_end) = verify_log_part(replicas, replica, from)?;
         self.is_damaged |= scrubbed.is_damaged;
         self.waits_since = None;
-        // Repeat a read that failed or found damage. If a repair reopened the log during the read, only the old instance of the log
-        // was told of the damage. The second read tells the new instance.
+        // Repeat a read that failed or found damage. If a repair reopened the log during the read,
+        // only the old instance of the log was told of the damage. The second read tells the new
+        // instance.
         if (scrubbed.is_damaged || scrubbed.is_unread) && self.repeats < READ_RETRIES_MAX {
             self.repeats += 1;
             return Err(NotVerifiedReason::NotNow);
@@ -213,14 +220,16 @@ impl LogScan {
         Ok(Some(scrubbed.bytes))
     }
 
-    /// Whether the wait for the log is still within `LOG_READY_TIMEOUT`. The first call starts the timer.
+    /// Whether the wait for the log is still within `LOG_READY_TIMEOUT`. The first call starts the
+    /// timer.
     fn may_keep_waiting(&mut self) -> bool {
         let now = clock::mono();
         now.since(*self.waits_since.get_or_insert(now)) < LOG_READY_TIMEOUT
     }
 }
 
-/// Verifies the next part of a log, and also returns the log's end offset. A closed log is opened only if it cannot be verified otherwise.
+/// Verifies the next part of a log, and also returns the log's end offset. A closed log is opened
+/// only if it cannot be verified otherwise.
 fn verify_log_part(
     replicas: &Replicas,
     replica: &Replica,
@@ -252,8 +261,8 @@ fn view_if_log_is_open(replica: &Replica) -> Option<Arc<LogView>> {
     }
 }
 
-/// Estimates how many bytes of the scrub's rate limit it takes to check the replica's log. Returns 0 if the log is absent or its
-/// directory is unusable.
+/// Estimates how many bytes of the scrub's rate limit it takes to check the replica's log. Returns
+/// 0 if the log is absent or its directory is unusable.
 fn estimate_scrub_bytes(replicas: &Replicas, replica: &Replica) -> u64 {
     let key = Replicas::log_key(replica.key());
     let dir = replicas

@@ -1,5 +1,6 @@
-//! Applies the acknowledgements of one share group request. They take effect in memory when the request starts. The client gets a
-//! confirmation only after the coordinator has replicated them (invariant C5).
+//! Applies the acknowledgements of one share group request. They take effect in memory when the
+//! request starts. The client gets a confirmation only after the coordinator has replicated them
+//! (invariant C5).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,12 +15,13 @@ use super::session::Session;
 use super::{Refusal, TopicIdPartition, find_readable_leader};
 use crate::context::Context;
 
-/// A request's acknowledgements, by partition. If the request lists a partition twice, the two entries are merged.
+/// A request's acknowledgements, by partition. If the request lists a partition twice, the two
+/// entries are merged.
 #[derive(Debug, Default)]
 pub(crate) struct RequestedAcks(BTreeMap<TopicIdPartition, Result<Acknowledgements, AckError>>);
 
-/// The revision of a partition's delivery state that must be saved before the client gets its response. `None` if the request
-/// acknowledged nothing in the partition.
+/// The revision of a partition's delivery state that must be saved before the client gets its
+/// response. `None` if the request acknowledged nothing in the partition.
 type RevisionToSave = Result<Option<(Arc<SharePartition>, Revision)>, Refusal>;
 
 /// Acknowledgements that have been applied in memory, but not yet confirmed to the client.
@@ -29,7 +31,8 @@ pub(crate) struct AppliedAcks {
 }
 
 impl RequestedAcks {
-    /// Adds a partition's acknowledgement batches. Each batch is a first offset, a last offset and the acknowledge types.
+    /// Adds a partition's acknowledgement batches. Each batch is a first offset, a last offset and
+    /// the acknowledge types.
     pub(crate) fn add(
         &mut self,
         key: TopicIdPartition,
@@ -85,8 +88,9 @@ impl RequestedAcks {
 }
 
 impl AppliedAcks {
-    /// Starts saving the acknowledgements, and waits until they are saved or `deadline` passes. Returns each partition's outcome, sorted by
-    /// partition. A `Refusal` with the error code `NONE` means success.
+    /// Starts saving the acknowledgements, and waits until they are saved or `deadline` passes.
+    /// Returns each partition's outcome, sorted by partition. A `Refusal` with the error code
+    /// `NONE` means success.
     pub(crate) async fn save_and_wait(
         self,
         deadline: MonoMillis,

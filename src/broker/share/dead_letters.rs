@@ -1,7 +1,9 @@
-//! Writes dead letters for records that a member has rejected, or that have reached the delivery limit (KIP-1191).
+//! Writes dead letters for records that a member has rejected, or that have reached the delivery
+//! limit (KIP-1191).
 //!
-//! Invariant C6: a record that needs a dead letter is archived only after that letter is replicated. A failed write is retried for
-//! as long as the group has a dead-letter topic. After a failover, a letter may be written twice.
+//! Invariant C6: a record that needs a dead letter is archived only after that letter is
+//! replicated. A failed write is retried for as long as the group has a dead-letter topic. After a
+//! failover, a letter may be written twice.
 
 mod compose;
 
@@ -38,15 +40,18 @@ use compose::{DeadLetterBatch, DeadLetterBatchBuilder};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
-/// The timeout of a Produce request to the dead-letter topic. It must be shorter than the timeout of requests between brokers.
+/// The timeout of a Produce request to the dead-letter topic. It must be shorter than the timeout
+/// of requests between brokers.
 const PRODUCE_TIMEOUT_MS: i32 = 5000;
-/// The byte limit for reading the failed records from their partition, to copy them into one batch of dead letters.
+/// The byte limit for reading the failed records from their partition, to copy them into one batch
+/// of dead letters.
 const ORIGINAL_RECORDS_READ_BYTES: u64 = 1 << 20;
 
-/// Keeps writing one share group's undeliverable records of one partition to the dead-letter topic. `letters_pending` is notified when more
-/// such records are waiting.
+/// Keeps writing one share group's undeliverable records of one partition to the dead-letter topic.
+/// `letters_pending` is notified when more such records are waiting.
 ///
-/// The loop ends once the cluster is read-only, because a standby cluster may be taking over, and would miss anything written later.
+/// The loop ends once the cluster is read-only, because a standby cluster may be taking over, and
+/// would miss anything written later.
 pub(super) async fn run_writer(
     cx: &Context,
     share_partition: &SharePartition,
@@ -73,8 +78,8 @@ pub(super) async fn run_writer(
         if cx.broker.metadata.load().read_only().is_some() {
             return;
         }
-        // Box the write's future. Otherwise it would be part of this task's future, and take memory even in partitions without dead
-        // letters.
+        // Box the write's future. Otherwise it would be part of this task's future, and take memory
+        // even in partitions without dead letters.
         match Box::pin(write_one_batch(cx, share_partition, letters)).await {
             Ok(DeadLetterWriteResult {
                 letters,
@@ -111,8 +116,8 @@ pub(super) async fn run_writer(
                     );
                 }
                 tokio::time::sleep(backoff.fail()).await;
-                // Save the group's progress to find out whether the group still exists. If it was deleted, the save fails, and this
-                // writer is stopped.
+                // Save the group's progress to find out whether the group still exists. If it was
+                // deleted, the save fails, and this writer is stopped.
                 share_partition.request_save_even_if_unchanged();
             }
         }
@@ -121,13 +126,16 @@ pub(super) async fn run_writer(
 
 #[derive(Default)]
 struct DeadLetterWriteResult {
-    /// The records that can now be archived, because they have been written to the dead-letter topic or need no entry there.
+    /// The records that can now be archived, because they have been written to the dead-letter
+    /// topic or need no entry there.
     letters: Vec<DeadLetters>,
-    /// The offsets of the records that were not copied in full into their dead letters, although the group's settings ask for a copy.
+    /// The offsets of the records that were not copied in full into their dead letters, although
+    /// the group's settings ask for a copy.
     incomplete: Vec<i64>,
 }
 
-/// Writes at most one batch to the share group's dead-letter topic, starting with the first entry of `letters`.
+/// Writes at most one batch to the share group's dead-letter topic, starting with the first entry
+/// of `letters`.
 async fn write_one_batch(
     cx: &Context,
     share_partition: &SharePartition,
@@ -137,7 +145,8 @@ async fn write_one_batch(
     let replica = &share_partition.replica;
     let image = cx.broker.metadata.image();
     let config = dead_letter_config(broker, &image, share_partition.group.as_str());
-    // Write no letter for a record of the dead-letter topic itself. Otherwise the group would receive that letter as a new record.
+    // Write no letter for a record of the dead-letter topic itself. Otherwise the group would
+    // receive that letter as a new record.
     if config.topic.is_empty() || config.topic.as_str() == &**replica.topic() {
         return Ok(DeadLetterWriteResult {
             letters,
@@ -191,9 +200,10 @@ async fn write_one_batch(
         policy: ottla_replica::batch_policy(&limits),
         now: clock::wall(),
     };
-    // If there are source records, build the batch only in the thread pool for long work, because decompressing them may be slow.
-    // In that pool, `work_max` is `usize::MAX`. Anywhere else the closure returns `None`, which makes `run_with_growing_budget` try
-    // again with a larger `work_max`.
+    // If there are source records, build the batch only in the thread pool for long work, because
+    // decompressing them may be slow. In that pool, `work_max` is `usize::MAX`. Anywhere else the
+    // closure returns `None`, which makes `run_with_growing_budget` try again with a larger
+    // `work_max`.
     let compose = move |work_max| {
         (source.is_none() || work_max == usize::MAX).then(|| {
             let bytes = source
@@ -229,10 +239,12 @@ async fn write_one_batch(
     })
 }
 
-/// Checks that records of the topic `source` may be copied to the dead-letter topic `letters`. Fails if that would disclose them to a
-/// principal that may not read `source` (invariant A1). See `Authorizer::dead_letter_eavesdropper` for the exact rule and its exception.
+/// Checks that records of the topic `source` may be copied to the dead-letter topic `letters`.
+/// Fails if that would disclose them to a principal that may not read `source` (invariant A1). See
+/// `Authorizer::dead_letter_eavesdropper` for the exact rule and its exception.
 ///
-/// The check is repeated for each batch of letters, because a group can subscribe to a new source topic at any time.
+/// The check is repeated for each batch of letters, because a group can subscribe to a new source
+/// topic at any time.
 fn check_copying_does_not_bypass_acls(
     broker: &Broker,
     group: &str,
@@ -269,7 +281,8 @@ pub(super) fn dead_letter_config(
     )
 }
 
-/// Returns the dead-letter topic. A missing topic is created first, if `config.creates_topic` allows that.
+/// Returns the dead-letter topic. A missing topic is created first, if `config.creates_topic`
+/// allows that.
 async fn find_or_create_topic(
     cx: &Context,
     config: &DeadLetterConfig,
@@ -292,8 +305,8 @@ async fn find_or_create_topic(
 
 /// The dead-letter topic, or `None` if the broker still has to create it.
 ///
-/// The broker writes letters with its own permissions. To keep a group from writing to arbitrary topics, the topic must have the
-/// configured name prefix and must be set to accept dead letters.
+/// The broker writes letters with its own permissions. To keep a group from writing to arbitrary
+/// topics, the topic must have the configured name prefix and must be set to accept dead letters.
 pub(super) fn find_and_check_topic(
     image: &MetadataImage,
     config: &DeadLetterConfig,

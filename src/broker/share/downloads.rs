@@ -1,5 +1,6 @@
-//! Tracks which share groups are waiting for a download from the object store. Their fetches return neither records nor an error,
-//! so an operator needs this information to see why the groups are stalled.
+//! Tracks which share groups are waiting for a download from the object store. Their fetches return
+//! neither records nor an error, so an operator needs this information to see why the groups are
+//! stalled.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,11 +15,12 @@ use ottla_telemetry::clock;
 use super::log;
 use crate::Broker;
 
-/// A download from the object store is overdue once a group's fetches have kept missing the cache at the same offset for this long.
-/// The measurement starts over if this much time passes between two misses.
+/// A download from the object store is overdue once a group's fetches have kept missing the cache
+/// at the same offset for this long. The measurement starts over if this much time passes between
+/// two misses.
 const OVERDUE_AFTER: Duration = Duration::from_secs(5);
-/// An overdue download is still reported for this long after a fetch last tried to read its records. Operators often investigate only
-/// after the share group's member has stopped fetching.
+/// An overdue download is still reported for this long after a fetch last tried to read its
+/// records. Operators often investigate only after the share group's member has stopped fetching.
 const OVERDUE_REPORT_TTL: Duration = Duration::from_mins(10);
 const AWAITED_DOWNLOADS_MAX: usize = 4096;
 
@@ -58,8 +60,9 @@ pub(super) fn forget_cache_misses(broker: &Broker, group: &GroupId, key: Replica
     broker.shares.downloads.lock().remove(&(group.clone(), key));
 }
 
-/// If the share group has waited too long for its next record to be downloaded from the object store, returns a message for the operator.
-/// Also retries that download, so that the problem can go away even if no member is fetching.
+/// If the share group has waited too long for its next record to be downloaded from the object
+/// store, returns a message for the operator. Also retries that download, so that the problem can
+/// go away even if no member is fetching.
 pub(super) fn check_overdue_download(
     broker: &Broker,
     group: &GroupId,

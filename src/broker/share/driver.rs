@@ -1,5 +1,6 @@
-//! The background task for one share group and partition. The task loads the group's progress, expires record locks and retry delays,
-//! writes dead letters, and saves changes of the delivery state with the group's coordinator.
+//! The background task for one share group and partition. The task loads the group's progress,
+//! expires record locks and retry delays, writes dead letters, and saves changes of the delivery
+//! state with the group's coordinator.
 //!
 //! Only one save runs at a time. All changes made during a save go into the next save.
 
@@ -25,13 +26,15 @@ use super::{Refusal, dead_letters, log, store, warnings};
 use crate::context::Context;
 use crate::partitions;
 
-/// Each consecutive failure adds this much to the retry pause, for up to [`RETRY_PAUSE_STEPS_MAX`] failures.
+/// Each consecutive failure adds this much to the retry pause, for up to [`RETRY_PAUSE_STEPS_MAX`]
+/// failures.
 const RETRY_PAUSE_STEP: Duration = Duration::from_millis(20);
 const RETRY_PAUSE_STEPS_MAX: u32 = 25;
 
 const RESTORE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// After a save, changes made through `update_and_request_delayed_save` wait for up to this long, so that they share the next save.
+/// After a save, changes made through `update_and_request_delayed_save` wait for up to this long,
+/// so that they share the next save.
 const SAVE_LINGER: Duration = Duration::from_millis(10);
 
 struct Driver {
@@ -39,15 +42,15 @@ struct Driver {
     share_partition: Arc<SharePartition>,
     failure_count: u32,
     reporter: Reporter,
-    /// The partition's latest offset when the task first tried to load the group's progress. A new group that resets to `latest` starts
-    /// at this offset, however long loading takes.
+    /// The partition's latest offset when the task first tried to load the group's progress. A new
+    /// group that resets to `latest` starts at this offset, however long loading takes.
     latest: Option<Offset>,
     /// The error that fetches get after the task has ended, if any.
     refusal: Option<Refusal>,
 }
 
-/// Starts the share partition's background task on the current thread. The task runs with the node's own principal, and may outlive the
-/// connection of `cx`.
+/// Starts the share partition's background task on the current thread. The task runs with the
+/// node's own principal, and may outlive the connection of `cx`.
 pub(super) fn spawn(cx: &Context, share_partition: Arc<SharePartition>) {
     let cx = Context::for_internal_request(cx.broker.clone(), cx.core.clone(), cx.api);
     let driver = Driver {
@@ -103,10 +106,11 @@ impl Driver {
         }
     }
 
-    /// Waits while the topic is being restored from a backup. If the group's progress were loaded earlier, it would be truncated to the
-    /// end of the incomplete log.
+    /// Waits while the topic is being restored from a backup. If the group's progress were loaded
+    /// earlier, it would be truncated to the end of the incomplete log.
     ///
-    /// Returns `false` if the task must stop instead, for example because this broker no longer leads the partition.
+    /// Returns `false` if the task must stop instead, for example because this broker no longer
+    /// leads the partition.
     async fn await_topic_restore(&self) -> bool {
         let broker = &self.cx.broker;
         let topic = self.share_partition.replica.key().topic;
@@ -131,7 +135,8 @@ impl Driver {
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
         let first = partitions::await_leader_view(cx, replica, epoch).await?;
         let epoch = first.state.leader_epoch;
-        // A new leader's high watermark may lag behind the previous leader's, so use at least the first offset of this leader epoch.
+        // A new leader's high watermark may lag behind the previous leader's, so use at least the
+        // first offset of this leader epoch.
         let end = first.high_watermark().max(first.state.epoch_start);
         let latest = *self.latest.get_or_insert(end);
         let claim = Claim {
@@ -163,8 +168,8 @@ impl Driver {
                 .await?,
             )
         };
-        // Take a fresh view of the log. The progress that was just loaded may refer to records that were appended after the view `first`
-        // was taken.
+        // Take a fresh view of the log. The progress that was just loaded may refer to records that
+        // were appended after the view `first` was taken.
         let led = partitions::await_leader_view(cx, replica, epoch).await?;
         let mut window = Window::new(
             claim,
@@ -172,8 +177,8 @@ impl Driver {
             log::end_of_epoch(&led, progress.log_epoch),
         );
         if progress.log_epoch < 0 {
-            // Save the group's initial offset at once. Otherwise the next leader could choose a later offset, and skip the records
-            // in between.
+            // Save the group's initial offset at once. Otherwise the next leader could choose a
+            // later offset, and skip the records in between.
             window.touch();
         }
         if let Some(state) = window.next_save() {
@@ -188,8 +193,8 @@ impl Driver {
     async fn maintain_delivery_state(&mut self, epoch: LeaderEpoch, letters_pending: &Notify) {
         let share_partition = self.share_partition.clone();
         let mut linger_end = None;
-        // Stop expiring locks once the cluster is read-only. Members cannot acknowledge records then, so each expired lock would be
-        // wrongly counted as a failed delivery.
+        // Stop expiring locks once the cluster is read-only. Members cannot acknowledge records
+        // then, so each expired lock would be wrongly counted as a failed delivery.
         while self.cx.broker.metadata.load().read_only().is_none() {
             let now = clock::mono();
             linger_end = linger_end.filter(|end| now < *end);
@@ -276,8 +281,9 @@ impl Driver {
         (partition.leader == Some(self.cx.broker.id)).then_some(partition.leader_epoch)
     }
 
-    /// Whether this broker still leads the partition. If `epoch` is given, the leader epoch must also equal it.
-    /// A closed log does not count as lost leadership, so members keep their record locks while the log is moved or repaired.
+    /// Whether this broker still leads the partition. If `epoch` is given, the leader epoch must
+    /// also equal it. A closed log does not count as lost leadership, so members keep their record
+    /// locks while the log is moved or repaired.
     fn is_still_leader(&self, epoch: Option<LeaderEpoch>) -> bool {
         matches!(
             **self.share_partition.replica.view(),
@@ -287,7 +293,8 @@ impl Driver {
             .is_some_and(|now| epoch.is_none_or(|it| it == now))
     }
 
-    /// Reports a failed load or save, and waits before the next attempt. Returns `false` if the node is stopping.
+    /// Reports a failed load or save, and waits before the next attempt. Returns `false` if the
+    /// node is stopping.
     async fn back_off_after_failure(&mut self, code: ErrorCode) -> bool {
         self.failure_count = self.failure_count.saturating_add(1);
         let group = shortened(self.share_partition.group.as_str());

@@ -1,8 +1,9 @@
 //! Gathers the records for one share fetch.
 //!
-//! The fetch makes *passes* over its session's partitions until it finds records, and reserves them. Once the coordinator has saved the
-//! reservation, the fetch hands the records to the member. If the fetch is dropped or the save fails, the records become available
-//! again, and the attempt does not count as a delivery.
+//! The fetch makes *passes* over its session's partitions until it finds records, and reserves
+//! them. Once the coordinator has saved the reservation, the fetch hands the records to the member.
+//! If the fetch is dropped or the save fails, the records become available again, and the attempt
+//! does not count as a delivery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -27,15 +28,18 @@ use crate::context::Context;
 use crate::partitions::PartitionLookupError;
 use crate::reply::FileSlice;
 
-/// While a group's progress is being loaded, a fetch may wait this long for records, even if its own maximum wait is shorter.
+/// While a group's progress is being loaded, a fetch may wait this long for records, even if its
+/// own maximum wait is shorter.
 const WAIT_FOR_STATE_LOAD_MIN: Duration = Duration::from_secs(2);
-/// How often a fetch polls a partition when no notification will come, for example while the partition's log is being opened.
+/// How often a fetch polls a partition when no notification will come, for example while the
+/// partition's log is being opened.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// A fetch that is waiting for `min_bytes` checks its partitions at least this often.
 const RECHECK_INTERVAL_MAX: Duration = Duration::from_millis(250);
-/// Before a record's last delivery attempt, a broker waits for a multiple of this time. The multiple depends on the broker's rank by id.
-/// Otherwise two brokers could each put a last attempt into the same client poll, and one bad record would make both records fail.
-/// The delay applies only if the cluster does not support `Feature::ShareTurns`.
+/// Before a record's last delivery attempt, a broker waits for a multiple of this time. The
+/// multiple depends on the broker's rank by id. Otherwise two brokers could each put a last attempt
+/// into the same client poll, and one bad record would make both records fail. The delay applies
+/// only if the cluster does not support `Feature::ShareTurns`.
 const FINAL_ATTEMPT_DELAY_STEP: Duration = Duration::from_millis(40);
 const FINAL_ATTEMPT_DELAY_STEP_COUNT: usize = 6;
 /// After visiting this many partitions, a fetch yields to the other tasks of its thread.
@@ -50,13 +54,15 @@ pub(crate) struct FetchLimits {
     pub(crate) max_wait: Duration,
 }
 
-/// One partition's result: the batches to send, and the records in them that are now locked for the member.
+/// One partition's result: the batches to send, and the records in them that are now locked for the
+/// member.
 pub(crate) type Delivery = Result<(FileSlice, Vec<Lent>), Refusal>;
 
 struct ReservedRecords {
     share_partition: Arc<SharePartition>,
-    /// The id under which the records are reserved. Dropping this struct cancels the reservation. The id is `None` once it has been passed
-    /// to `Window::hand_over`, after which there is nothing to cancel.
+    /// The id under which the records are reserved. Dropping this struct cancels the reservation.
+    /// The id is `None` once it has been passed to `Window::hand_over`, after which there is
+    /// nothing to cancel.
     reservation: Option<Revision>,
     records: FileSlice,
 }
@@ -74,7 +80,8 @@ impl Drop for ReservedRecords {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum NextCheck {
     Never,
-    /// Check again after a delay. There are records, but they amount to less than the fetch's `min_bytes`.
+    /// Check again after a delay. There are records, but they amount to less than the fetch's
+    /// `min_bytes`.
     Later,
     Soon,
     Now,
@@ -89,11 +96,13 @@ pub(crate) struct RecordGatherer<'a> {
     reserved: BTreeMap<TopicIdPartition, ReservedRecords>,
     refusals: BTreeMap<TopicIdPartition, Refusal>,
     loading: BTreeSet<TopicIdPartition>,
-    /// A pass over the partitions may skip a partition that has fewer than `min_bytes` available. This is the total of the bytes that the
-    /// current pass has skipped in that way. If the total reaches `min_bytes`, the fetch makes another pass without that minimum.
+    /// A pass over the partitions may skip a partition that has fewer than `min_bytes` available.
+    /// This is the total of the bytes that the current pass has skipped in that way. If the total
+    /// reaches `min_bytes`, the fetch makes another pass without that minimum.
     deferred_bytes: u64,
-    /// Whether the member must acknowledge the records that it holds before it gets more. This is set if a record must be the only one
-    /// that the member holds. It is also set if this broker was refused permission to deliver to the member.
+    /// Whether the member must acknowledge the records that it holds before it gets more. This is
+    /// set if a record must be the only one that the member holds. It is also set if this broker
+    /// was refused permission to deliver to the member.
     must_drain: bool,
     is_last_delivery: bool,
 }
@@ -113,15 +122,16 @@ impl<'a> RecordGatherer<'a> {
         }
     }
 
-    /// Waits until the coordinator has saved the reservations, or until `deadline`. Locks the records of each saved reservation for
-    /// the member. The lock timeouts start during this call, so send the response without delay.
+    /// Waits until the coordinator has saved the reservations, or until `deadline`. Locks the
+    /// records of each saved reservation for the member. The lock timeouts start during this call,
+    /// so send the response without delay.
     pub(crate) async fn acquire_reserved_records(
         mut self,
         deadline: MonoMillis,
     ) -> Vec<(TopicIdPartition, Delivery)> {
         for reserved in self.reserved.values() {
-            // Ignore errors. If the coordinator has not saved a reservation, `Window::hand_over` below cancels it, and the member fetches
-            // again.
+            // Ignore errors. If the coordinator has not saved a reservation, `Window::hand_over`
+            // below cancels it, and the member fetches again.
             let _ = reserved
                 .share_partition
                 .await_save(reserved.reservation.unwrap_or_default(), deadline)
@@ -170,15 +180,17 @@ impl<'a> RecordGatherer<'a> {
         deliveries
     }
 
-    /// Waits for records and reserves them. May return without any, for example after `max_wait` or if every partition has an error.
+    /// Waits for records and reserves them. May return without any, for example after `max_wait` or
+    /// if every partition has an error.
     pub(crate) async fn wait_and_reserve_records(&mut self) {
         let start = clock::mono();
         let max_wait = self.limits.max_wait;
         self.must_drain = self.session.locked_records_kind() == LockedRecordsKind::LoneRecord;
         loop {
             if self.must_drain {
-                // The member must acknowledge the records that it holds before it gets more, so respond without records. Respond soon,
-                // because a client that prefetches sends its acknowledgements only after it has this response.
+                // The member must acknowledge the records that it holds before it gets more, so
+                // respond without records. Respond soon, because a client that prefetches sends its
+                // acknowledgements only after it has this response.
                 return tokio::time::sleep(max_wait.min(POLL_INTERVAL)).await;
             }
             let waited = clock::mono().since(start);
@@ -234,7 +246,8 @@ impl<'a> RecordGatherer<'a> {
         }
     }
 
-    /// Waits until a partition may have records, or until `deadline`. Returns `false` if the purgatory is full or the node is stopping.
+    /// Waits until a partition may have records, or until `deadline`. Returns `false` if the
+    /// purgatory is full or the node is stopping.
     async fn wait_for_records(&self, deadline: MonoMillis) -> bool {
         let Some(mut slot) = self.cx.broker.purgatory.try_reserve_slot() else {
             return false;
@@ -261,7 +274,8 @@ impl<'a> RecordGatherer<'a> {
         }
     }
 
-    /// Tries once to reserve records in each partition that may have some. It stops early if the fetch is full or has to wait.
+    /// Tries once to reserve records in each partition that may have some. It stops early if the
+    /// fetch is full or has to wait.
     async fn reserve_from_ready_partitions(&mut self) -> NextCheck {
         let rules = super::rules_of_group(&self.cx.broker, &self.session.group);
         let mut next_check = NextCheck::Never;
@@ -333,8 +347,9 @@ impl<'a> RecordGatherer<'a> {
         }
     }
 
-    /// Reads batches from one partition and tries to reserve their records. The partition's delivery state is not locked during the
-    /// read, so another fetch may reserve the records first.
+    /// Reads batches from one partition and tries to reserve their records. The partition's
+    /// delivery state is not locked during the read, so another fetch may reserve the records
+    /// first.
     async fn read_and_reserve_records(
         &mut self,
         key: TopicIdPartition,
@@ -417,14 +432,16 @@ impl<'a> RecordGatherer<'a> {
             return Ok(NextCheck::Later);
         }
         if !self.reserved.is_empty() && found.byte_count() > limits.max_bytes {
-            // Only the first batch of a response may exceed `max_bytes`. Leave this partition to the next fetch, which visits it first.
+            // Only the first batch of a response may exceed `max_bytes`. Leave this partition to
+            // the next fetch, which visits it first.
             self.session.inbox.revisit_last_partition();
             limits.max_bytes = 0;
             return Ok(NextCheck::Never);
         }
         let extents = found.offset_ranges();
-        // Records that have failed repeatedly ("rationed" records) may have become available during the read. This fetch may take them only
-        // if it expected them before the read (`is_rationed`). Otherwise pretend that the fetch already has records, because
+        // Records that have failed repeatedly ("rationed" records) may have become available during
+        // the read. This fetch may take them only if it expected them before the read
+        // (`is_rationed`). Otherwise pretend that the fetch already has records, because
         // `Window::reserve` gives rationed records only to an empty fetch.
         let appetite = Appetite {
             has_records: limits.appetite.has_records || !is_rationed,
@@ -452,8 +469,9 @@ impl<'a> RecordGatherer<'a> {
                 },
             );
         } else if limits.appetite.has_records {
-            // The response already has records, and this partition added none. Its next records may have failed so often that they must
-            // be delivered separately. So end this fetch, and let the next fetch visit this partition first.
+            // The response already has records, and this partition added none. Its next records may
+            // have failed so often that they must be delivered separately. So end this fetch, and
+            // let the next fetch visit this partition first.
             self.session.inbox.revisit_last_partition();
             limits.appetite.records = 0;
         }

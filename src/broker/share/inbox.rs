@@ -1,7 +1,9 @@
-//! Lists the partitions of a share session that may have records available. A fetch visits only the listed partitions.
+//! Lists the partitions of a share session that may have records available. A fetch visits only the
+//! listed partitions.
 //!
-//! A partition that runs out of records is removed from the list, and the session joins that partition's wait queue (see `partition`).
-//! When records become available, the partition is added to the list again.
+//! A partition that runs out of records is removed from the list, and the session joins that
+//! partition's wait queue (see `partition`). When records become available, the partition is added
+//! to the list again.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -19,12 +21,13 @@ pub(super) struct ReadyPartitionInbox(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     listed: BTreeSet<TopicIdPartition>,
-    /// Fetches take the partitions in `listed` in round-robin order. The next partition is the first one after this key.
+    /// Fetches take the partitions in `listed` in round-robin order. The next partition is the
+    /// first one after this key.
     cursor: TopicIdPartition,
     has_news: bool,
     parked: Option<Waker>,
-    /// The partition that woke this session's fetch. A partition wakes only one of its waiting fetches, so this fetch must later wake
-    /// the next fetch that waits for the same partition.
+    /// The partition that woke this session's fetch. A partition wakes only one of its waiting
+    /// fetches, so this fetch must later wake the next fetch that waits for the same partition.
     woken_by: Weak<SharePartition>,
 }
 
@@ -47,15 +50,16 @@ impl ReadyPartitionInbox {
         self.0.lock().listed.remove(&key);
     }
 
-    /// Clears the pending notification, and returns the number of partitions in the inbox. A share fetch calls this before each pass
-    /// over those partitions.
+    /// Clears the pending notification, and returns the number of partitions in the inbox. A share
+    /// fetch calls this before each pass over those partitions.
     pub(super) fn begin_pass(&self) -> usize {
         let mut state = self.0.lock();
         state.has_news = false;
         state.listed.len()
     }
 
-    /// The next partition in round-robin order. The order continues across fetches, so that a busy partition cannot starve the others.
+    /// The next partition in round-robin order. The order continues across fetches, so that a busy
+    /// partition cannot starve the others.
     pub(super) fn next_partition(&self) -> Option<TopicIdPartition> {
         let mut state = self.0.lock();
         let mut later = state
@@ -65,14 +69,16 @@ impl ReadyPartitionInbox {
         Some(state.cursor)
     }
 
-    /// Moves the cursor back, so that `next_partition` repeats the partition that it returned most recently.
+    /// Moves the cursor back, so that `next_partition` repeats the partition that it returned most
+    /// recently.
     pub(super) fn revisit_last_partition(&self) {
         let index = &mut self.0.lock().cursor.1;
         *index = index.saturating_sub(1);
     }
 
-    /// Returns `Ready` if the share fetch has been notified since it began its latest pass over the partitions. Otherwise registers
-    /// `waker`. The notifications come from `mark_ready` and `wake_fetch`.
+    /// Returns `Ready` if the share fetch has been notified since it began its latest pass over the
+    /// partitions. Otherwise registers `waker`. The notifications come from `mark_ready` and
+    /// `wake_fetch`.
     pub(super) fn poll_notified(&self, waker: &Waker) -> Poll<()> {
         let mut state = self.0.lock();
         if state.has_news {

@@ -1,5 +1,5 @@
-//! Asks the leaders of a share group's partitions for what the coordinator does not know, such as the log start offset, the high
-//! watermark and the number of locked records.
+//! Asks the leaders of a share group's partitions for what the coordinator does not know, such as
+//! the log start offset, the high watermark and the number of locked records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,10 +22,12 @@ use crate::partitions::{self, TopicNameOrId};
 /// The timeout for a leader's answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Sends `InspectSharePartitions` to the leaders of `keys` in parallel. The result omits partitions with an error or without an answer.
+/// Sends `InspectSharePartitions` to the leaders of `keys` in parallel. The result omits partitions
+/// with an error or without an answer.
 ///
 /// - `was_reset` makes the leaders drop the delivery state that an offset reset has made obsolete.
-/// - `has_work` selects the partitions whose leaders should load the group's progress even if no member is fetching.
+/// - `has_work` selects the partitions whose leaders should load the group's progress even if no
+///   member is fetching.
 pub(crate) async fn ask_leaders_for_partition_state(
     cx: &Context,
     group: &GroupId,
@@ -107,7 +109,8 @@ fn into_owned_partition(partition: InspectedPartition<'_>) -> InspectedPartition
     }
 }
 
-/// Answers `InspectSharePartitions` on this broker. The results are in the order of the request's partitions.
+/// Answers `InspectSharePartitions` on this broker. The results are in the order of the request's
+/// partitions.
 pub(crate) async fn inspect_local_partitions(
     cx: &Context,
     request: &InspectSharePartitionsRequest<'_>,
@@ -139,8 +142,9 @@ async fn inspect_local_partition(
     let mut answer = InspectedPartition::default();
     if let Some(share_partition) = cx.broker.shares.find_share_partition(group, replica.key()) {
         if was_reset && let Some(revision) = share_partition.request_save_even_if_unchanged() {
-            // This save is meant to fail. The group's offsets were reset, so the coordinator refuses it, and the refusal makes the
-            // background task drop the obsolete delivery state.
+            // This save is meant to fail. The group's offsets were reset, so the coordinator
+            // refuses it, and the refusal makes the background task drop the obsolete delivery
+            // state.
             let _ = share_partition
                 .await_save(revision, clock::mono().saturating_add(ANSWER_TIMEOUT))
                 .await;
@@ -172,8 +176,9 @@ async fn inspect_local_partition(
     Ok(answer)
 }
 
-/// Whether the topic is mirrored or the cluster is read-only. If so, inspecting a share group must not start the partition's background
-/// task, which would change the group's progress by writing dead letters and expiring retry delays.
+/// Whether the topic is mirrored or the cluster is read-only. If so, inspecting a share group must
+/// not start the partition's background task, which would change the group's progress by writing
+/// dead letters and expiring retry delays.
 fn is_mirrored_or_read_only(cx: &Context, wanted: &WantedPartition) -> bool {
     let image = cx.broker.metadata.load();
     let writer = image.mirrors().writer_of(TopicId::new(wanted.topic_id));

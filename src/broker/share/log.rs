@@ -1,5 +1,6 @@
-//! Reads a partition's log for share groups. A fetch sends ranges of files, so it needs to parse only the batch headers. Records are
-//! parsed only in batches from which compaction has removed records.
+//! Reads a partition's log for share groups. A fetch sends ranges of files, so it needs to parse
+//! only the batch headers. Records are parsed only in batches from which compaction has removed
+//! records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,17 +21,20 @@ use crate::context::Context;
 use crate::reply::FileSlice;
 use crate::{Broker, ToErrorCode as _};
 
-/// The most batches in one read. This limit and `BYTES_PER_READ_MAX` bound how long a read occupies a data core.
+/// The most batches in one read. This limit and `BYTES_PER_READ_MAX` bound how long a read occupies
+/// a data core.
 const BATCHES_PER_READ_MAX: usize = 2000;
 const BYTES_PER_READ_MAX: u64 = 8 << 20;
-/// If compaction has removed records from a batch, the broker must parse the batch to learn which offsets remain. To limit that work, a
-/// read stops once such batches total this many bytes on disk. `DECOMPRESSED_BYTES_MAX` limits their size after decompression.
+/// If compaction has removed records from a batch, the broker must parse the batch to learn which
+/// offsets remain. To limit that work, a read stops once such batches total this many bytes on
+/// disk. `DECOMPRESSED_BYTES_MAX` limits their size after decompression.
 const COMPACTED_BYTES_PER_READ_MAX: usize = 64 << 10;
 const DECOMPRESSED_BYTES_MAX: usize = 2 << 20;
 /// The timeout for looking up a timestamp in the object store.
 const TIMESTAMP_SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The offsets and limits of a read. The first batch is returned even if it exceeds `records` or `bytes`.
+/// The offsets and limits of a read. The first batch is returned even if it exceeds `records` or
+/// `bytes`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadRequest {
     pub(super) from: i64,
@@ -58,12 +62,14 @@ impl ReadRequest {
 #[derive(Debug)]
 pub(super) struct FoundBatches {
     pub(super) batches: Vec<Extent>,
-    /// Whether more records may follow these batches, because the read stopped at a limit or came from the object store. If so, the fetch
-    /// does not wait for `min_bytes`.
+    /// Whether more records may follow these batches, because the read stopped at a limit or came
+    /// from the object store. If so, the fetch does not wait for `min_bytes`.
     pub(super) has_more: bool,
-    /// The byte position in `range` at which each batch starts, followed by the end position of the last batch.
+    /// The byte position in `range` at which each batch starts, followed by the end position of the
+    /// last batch.
     bounds: Vec<u64>,
-    /// The deliverable batches from which compaction has removed some records, as indexes into `batches`.
+    /// The deliverable batches from which compaction has removed some records, as indexes into
+    /// `batches`.
     sparse: Vec<usize>,
     range: FileRange,
 }
@@ -73,11 +79,13 @@ impl FoundBatches {
         self.bounds[self.batches.len()]
     }
 
-    /// The offset ranges of the batches, without the offsets that compaction has removed, which would otherwise count against the fetch's
-    /// limits. To find those offsets, each batch that has lost records (`self.sparse`) is parsed.
+    /// The offset ranges of the batches, without the offsets that compaction has removed, which
+    /// would otherwise count against the fetch's limits. To find those offsets, each batch that has
+    /// lost records (`self.sparse`) is parsed.
     ///
-    /// If a batch cannot be parsed, for example because it is too large, the list ends before that batch. If it is the very first batch,
-    /// the list consists of its whole offset range instead, and the member acknowledges the missing offsets as gaps.
+    /// If a batch cannot be parsed, for example because it is too large, the list ends before that
+    /// batch. If it is the very first batch, the list consists of its whole offset range instead,
+    /// and the member acknowledges the missing offsets as gaps.
     pub(super) fn offset_ranges(&self) -> Vec<Extent> {
         let mut extents = Vec::with_capacity(self.batches.len());
         let mut budget = DECOMPRESSED_BYTES_MAX;
@@ -115,7 +123,8 @@ impl FoundBatches {
             .collect()
     }
 
-    /// Returns the slice of the file that holds the records at `offsets`, extended to whole batches.
+    /// Returns the slice of the file that holds the records at `offsets`, extended to whole
+    /// batches.
     pub(super) fn into_file_slice(self, offsets: &Range<i64>) -> FileSlice {
         let start = self.bounds[self
             .batches
@@ -141,7 +150,8 @@ pub(super) fn start_offset(broker: &Broker, replica: &Replica, led: &Led) -> i64
     broker.remote.log_start(replica.key(), &led.log).get()
 }
 
-/// Invariant R7: a share group receives only records below the returned offset, which depends on the group's isolation level.
+/// Invariant R7: a share group receives only records below the returned offset, which depends on
+/// the group's isolation level.
 pub(super) fn visible_end_offset(led: &Led, rules: &ShareRules) -> Offset {
     if rules.is_read_committed {
         led.last_stable_offset()
@@ -150,7 +160,8 @@ pub(super) fn visible_end_offset(led: &Led, rules: &ShareRules) -> Offset {
     }
 }
 
-/// The offset at which leader epoch `epoch` ends in this log, or the log end offset if the lookup finds nothing.
+/// The offset at which leader epoch `epoch` ends in this log, or the log end offset if the lookup
+/// finds nothing.
 pub(super) fn end_of_epoch(led: &Led, epoch: i32) -> i64 {
     let found = LeaderEpoch::from_wire(epoch).and_then(|epoch| led.end_offset_for(epoch));
     found
@@ -184,7 +195,8 @@ pub(super) async fn initial_offset(
     Ok(hit.map_or(latest, |hit| hit.offset.min(latest)).get())
 }
 
-/// Reads verified batches (invariant S9). Returns `None` if no batch was found, or while a download from the object store is pending.
+/// Reads verified batches (invariant S9). Returns `None` if no batch was found, or while a download
+/// from the object store is pending.
 pub(super) async fn read_batches(
     cx: &Context,
     replica: &Replica,
@@ -215,7 +227,8 @@ pub(super) async fn read_batches(
     Ok((!found.batches.is_empty()).then_some(found))
 }
 
-/// Tries to read on the request's own thread, which must not block. Returns `None` if the data might be missing from the page cache.
+/// Tries to read on the request's own thread, which must not block. Returns `None` if the data
+/// might be missing from the page cache.
 fn read_if_in_page_cache(
     cx: &Context,
     log: &LogView,
@@ -238,8 +251,9 @@ fn read_if_in_page_cache(
     Ok(Some(found))
 }
 
-/// Reads batches, and may block on the disk. It first scans the batch headers to find the batches that fit the limits in `wanted`.
-/// It then verifies only those batches, and loads them into the page cache.
+/// Reads batches, and may block on the disk. It first scans the batch headers to find the batches
+/// that fit the limits in `wanted`. It then verifies only those batches, and loads them into the
+/// page cache.
 fn read_blocking(log: &LogView, wanted: ReadRequest) -> Result<FoundBatches, ReadError> {
     let before = DiskReadSnapshot::now();
     let found = scan_batch_headers(
@@ -258,8 +272,9 @@ fn read_blocking(log: &LogView, wanted: ReadRequest) -> Result<FoundBatches, Rea
     Ok(found)
 }
 
-/// Reads the batch headers in `range`, and notes which batches can be delivered. Stops early once it has found `wanted.records` records,
-/// or has reached `BATCHES_PER_READ_MAX` or `COMPACTED_BYTES_PER_READ_MAX`.
+/// Reads the batch headers in `range`, and notes which batches can be delivered. Stops early once
+/// it has found `wanted.records` records, or has reached `BATCHES_PER_READ_MAX` or
+/// `COMPACTED_BYTES_PER_READ_MAX`.
 fn scan_batch_headers(
     log: &LogView,
     wanted: ReadRequest,

@@ -1,8 +1,9 @@
 //! Defines `SharePartition`, which is named after Kafka's class . It holds one share group's
-//! delivery state in one partition (a `Window`), and the queue of sessions that wait for records. All data cores share it.
+//! delivery state in one partition (a `Window`), and the queue of sessions that wait for records.
+//! All data cores share it.
 //!
-//! New records wake only one waiting fetch. That fetch wakes the next fetch if records are left. So the cost of an append does not grow
-//! with the number of members.
+//! New records wake only one waiting fetch. That fetch wakes the next fetch if records are left. So
+//! the cost of an append does not grow with the number of members.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,10 +31,11 @@ pub(super) struct SharePartition {
     pub(super) replica: Arc<Replica>,
     /// Wakes the driver, the background task that saves changes and expires locks.
     pub(super) driver_wakeup: Notify,
-    /// Whether the background task has a short timer running, and so will save new changes soon without being woken.
-    /// The task updates this flag before each check for changes.
+    /// Whether the background task has a short timer running, and so will save new changes soon
+    /// without being woken. The task updates this flag before each check for changes.
     pub(super) is_lingering: AtomicBool,
-    /// Why the last attempt to write dead letters failed. `None` if it succeeded, or if no letters are pending.
+    /// Why the last attempt to write dead letters failed. `None` if it succeeded, or if no letters
+    /// are pending.
     pub(super) dead_letter_error: Mutex<Option<String>>,
     /// Wakes the requests that wait for a save.
     save_finished: Notify,
@@ -45,7 +47,8 @@ pub(super) struct SharePartition {
 struct State {
     phase: Phase,
     rules: ShareRules,
-    /// The last revision that the coordinator has saved. It is stored outside `phase`, so that it is still known in `Phase::Ended`.
+    /// The last revision that the coordinator has saved. It is stored outside `phase`, so that it
+    /// is still known in `Phase::Ended`.
     saved: Revision,
     session_count: usize,
     waiting_sessions: VecDeque<Arc<ReadyPartitionInbox>>,
@@ -55,8 +58,8 @@ struct State {
 enum Phase {
     Loading,
     Serving(LeaderEpoch, Window),
-    /// The background task has stopped. If this holds a `Refusal`, fetches fail with it. With `None`, a fetch loads the share group's
-    /// progress again.
+    /// The background task has stopped. If this holds a `Refusal`, fetches fail with it. With
+    /// `None`, a fetch loads the share group's progress again.
     Ended(Option<Refusal>),
 }
 
@@ -69,14 +72,16 @@ pub(super) enum Availability {
     Nothing,
     /// The group's progress is still being loaded, so the session joins the partition's wait queue.
     Loading,
-    /// The replica is not serving as the leader right now, or the leader epoch has changed since the group's progress was loaded.
+    /// The replica is not serving as the leader right now, or the leader epoch has changed since
+    /// the group's progress was loaded.
     Unsettled,
     Ended(Option<Refusal>),
 }
 
 impl SharePartition {
-    /// Returns the `SharePartition` for this group and replica, and increments its `session_count`. Creates and starts one if none is
-    /// running. The caller must call [`Self::detach_session`] when it is done.
+    /// Returns the `SharePartition` for this group and replica, and increments its `session_count`.
+    /// Creates and starts one if none is running. The caller must call [`Self::detach_session`]
+    /// when it is done.
     pub(super) fn attach_session(
         cx: &Context,
         group: &GroupId,
@@ -127,8 +132,9 @@ impl SharePartition {
             .retain(|it| !Arc::ptr_eq(it, inbox));
     }
 
-    /// Requests a save of the delivery state even if nothing has changed. This reveals whether the group's progress has been reset or
-    /// deleted at the coordinator: in that case, the save fails and the background task stops.
+    /// Requests a save of the delivery state even if nothing has changed. This reveals whether the
+    /// group's progress has been reset or deleted at the coordinator: in that case, the save fails
+    /// and the background task stops.
     pub(super) fn request_save_even_if_unchanged(&self) -> Option<Revision> {
         self.update_and_request_save(|window, _| window.touch())
     }
@@ -137,8 +143,9 @@ impl SharePartition {
         self.state.lock().rules = rules;
     }
 
-    /// Returns the offset at which a share fetch should read, or the reason why it cannot read. If there are no records yet, the session
-    /// is queued to be notified of new ones, and the partition is removed from `inbox`, the session's list of partitions to check.
+    /// Returns the offset at which a share fetch should read, or the reason why it cannot read. If
+    /// there are no records yet, the session is queued to be notified of new ones, and the
+    /// partition is removed from `inbox`, the session's list of partitions to check.
     pub(super) fn poll_availability(
         &self,
         inbox: &Arc<ReadyPartitionInbox>,
@@ -146,7 +153,8 @@ impl SharePartition {
     ) -> Availability {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.rules, rules) != rules {
-            // The group's settings have changed. Wake the background task, because a retry delay may now end earlier.
+            // The group's settings have changed. Wake the background task, because a retry delay
+            // may now end earlier.
             self.driver_wakeup.notify_one();
         }
         let availability = self.availability(&state);
@@ -163,8 +171,9 @@ impl SharePartition {
         availability
     }
 
-    /// Checks for available records. The caller holds the mutex of `state`. If there are no records, it can therefore add a session to
-    /// `waiting_sessions` before unlocking, and the session cannot miss the notification of a concurrent append.
+    /// Checks for available records. The caller holds the mutex of `state`. If there are no
+    /// records, it can therefore add a session to `waiting_sessions` before unlocking, and the
+    /// session cannot miss the notification of a concurrent append.
     fn availability(&self, state: &State) -> Availability {
         match (&state.phase, &**self.replica.view()) {
             (Phase::Loading, _) => Availability::Loading,
@@ -181,7 +190,8 @@ impl SharePartition {
         }
     }
 
-    /// Wakes the next waiting fetch. Does nothing while no records are available or the group's progress is still loading.
+    /// Wakes the next waiting fetch. Does nothing while no records are available or the group's
+    /// progress is still loading.
     pub(super) fn wake_next_fetch(&self) {
         self.wake_next_fetch_locked(&mut self.state.lock());
     }
@@ -202,7 +212,8 @@ impl SharePartition {
         }
     }
 
-    /// Reads the delivery state without waking any task. Returns `None` unless the phase is `Serving`.
+    /// Reads the delivery state without waking any task. Returns `None` unless the phase is
+    /// `Serving`.
     pub(super) fn read_delivery_state<T>(
         &self,
         read: impl FnOnce(&Window, &ShareRules) -> T,
@@ -214,8 +225,8 @@ impl SharePartition {
         Some(read(window, &state.rules))
     }
 
-    /// Runs `act` on the delivery state, and wakes a waiting fetch if records are then available. Does not trigger a save.
-    /// Returns `None` unless the phase is `Serving`.
+    /// Runs `act` on the delivery state, and wakes a waiting fetch if records are then available.
+    /// Does not trigger a save. Returns `None` unless the phase is `Serving`.
     pub(super) fn update_delivery_state<T>(
         &self,
         act: impl FnOnce(&mut Window, &ShareRules) -> T,
@@ -239,8 +250,8 @@ impl SharePartition {
         result
     }
 
-    /// Like `update_and_request_save`, but the save may be delayed by up to `SAVE_LINGER`, so that several changes share one save.
-    /// Use this if no request is waiting for the save yet.
+    /// Like `update_and_request_save`, but the save may be delayed by up to `SAVE_LINGER`, so that
+    /// several changes share one save. Use this if no request is waiting for the save yet.
     pub(super) fn update_and_request_delayed_save<T>(
         &self,
         act: impl FnOnce(&mut Window, &ShareRules) -> T,
@@ -259,7 +270,8 @@ impl SharePartition {
         }
     }
 
-    /// Waits until the coordinator has replicated `revision` of the delivery state. After an error, the revision may or may not be saved.
+    /// Waits until the coordinator has replicated `revision` of the delivery state. After an error,
+    /// the revision may or may not be saved.
     pub(super) async fn await_save(
         &self,
         revision: Revision,
@@ -280,8 +292,8 @@ impl SharePartition {
                 .is_err()
             {
                 let message = "The group's coordinator has not confirmed the acknowledgement in time. The records may be delivered again.";
-                // Report the timeout as `NotLeaderOrFollower`. Any other retriable code would make clients resend the acknowledgement,
-                // which would then be refused as a duplicate.
+                // Report the timeout as `NotLeaderOrFollower`. Any other retriable code would make
+                // clients resend the acknowledgement, which would then be refused as a duplicate.
                 return Err(Refusal::new(ErrorCode::NotLeaderOrFollower, message));
             }
         }

@@ -1,31 +1,39 @@
-//! Decides whether this broker has permission to deliver records to a member of a share group. Pure: it uses no I/O and no clock.
+//! Decides whether this broker has permission to deliver records to a member of a share group.
+//! Pure: it uses no I/O and no clock.
 //!
-//! Some clients fetch from all leaders at once and merge the responses. Lock timeouts then run while the records wait in the client, and a
-//! record that must be delivered alone ends up in one poll with other records. So before a broker delivers, it asks the other brokers
-//! for permission.
+//! Some clients fetch from all leaders at once and merge the responses. Lock timeouts then run
+//! while the records wait in the client, and a record that must be delivered alone ends up in one
+//! poll with other records. So before a broker delivers, it asks the other brokers for permission.
 //!
-//! - A broker may object to a request while the member is processing records from the objecting broker (see `CrossBrokerDeliveryMode`).
-//! - A broker also objects if it has a conflicting request of its own, and it last had permission before the asking broker did.
-//! - A broker that agrees to a conflicting request loses its own pending request, and must ask again. So two conflicting requests never both succeed.
-//! - Brokers stop asking about a member that keeps acknowledging quickly, so fast consumers cause no extra requests.
-//! - A permission is not a lock that must be released. A lost message can cause a redelivery, but cannot block a member.
+//! - A broker may object to a request while the member is processing records from the objecting
+//!   broker (see `CrossBrokerDeliveryMode`).
+//! - A broker also objects if it has a conflicting request of its own, and it last had permission
+//!   before the asking broker did.
+//! - A broker that agrees to a conflicting request loses its own pending request, and must ask
+//!   again. So two conflicting requests never both succeed.
+//! - Brokers stop asking about a member that keeps acknowledging quickly, so fast consumers cause
+//!   no extra requests.
+//! - A permission is not a lock that must be released. A lost message can cause a redelivery, but
+//!   cannot block a member.
 
 use std::time::Duration;
 
 use ottla_storage::time::MonoMillis;
 
-/// Before a broker delivers records to a share group's member, it asks the other brokers for permission. It normally stops asking once the
-/// member has made this many fetches in a row without a slow acknowledgement or a redelivery.
+/// Before a broker delivers records to a share group's member, it asks the other brokers for
+/// permission. It normally stops asking once the member has made this many fetches in a row without
+/// a slow acknowledgement or a redelivery.
 const FAST_FETCHES_TO_STOP_ASKING_PEERS: u32 = 8;
-/// An acknowledgement is slow if it arrives more than `lock_duration / SLOW_ACK_THRESHOLD_DIVISOR` after the delivery.
-/// That is 300 ms for a 30 s lock.
+/// An acknowledgement is slow if it arrives more than `lock_duration / SLOW_ACK_THRESHOLD_DIVISOR`
+/// after the delivery. That is 300 ms for a 30 s lock.
 const SLOW_ACK_THRESHOLD_DIVISOR: u32 = 100;
-/// When refused permission to deliver records, a broker pauses before it asks again. Each refusal in a row adds this much, up to a limit.
+/// When refused permission to deliver records, a broker pauses before it asks again. Each refusal
+/// in a row adds this much, up to a limit.
 const RETRY_PAUSE_STEP: Duration = Duration::from_millis(10);
 const RETRY_PAUSE_STEPS_MAX: u32 = 25;
 
-/// The kind of records on which a member holds acquisition locks at this broker. A `LoneRecord` had to be delivered without any other
-/// record, and the member holds no other record at the same time.
+/// The kind of records on which a member holds acquisition locks at this broker. A `LoneRecord` had
+/// to be delivered without any other record, and the member holds no other record at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LockedRecordsKind {
     Nothing,
@@ -33,16 +41,18 @@ pub(super) enum LockedRecordsKind {
     LoneRecord,
 }
 
-/// How strictly a fetch's records are kept apart from the records that other brokers deliver to the same member.
-/// If the fetches on two brokers have different values, the stricter value applies.
+/// How strictly a fetch's records are kept apart from the records that other brokers deliver to the
+/// same member. If the fetches on two brokers have different values, the stricter value applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CrossBrokerDeliveryMode {
     #[default]
     Together = 0,
-    /// If another broker has delivered records to the member, this broker delivers only after the member has sent that broker an
-    /// acknowledgement. A lock renewal counts as an acknowledgement, so a member can still work on many slow records at once.
+    /// If another broker has delivered records to the member, this broker delivers only after the
+    /// member has sent that broker an acknowledgement. A lock renewal counts as an acknowledgement,
+    /// so a member can still work on many slow records at once.
     InTurn = 1,
-    /// A broker delivers records to the member only once the member holds no acquisition locks on records from other brokers.
+    /// A broker delivers records to the member only once the member holds no acquisition locks on
+    /// records from other brokers.
     Isolated = 2,
 }
 
@@ -54,7 +64,8 @@ impl CrossBrokerDeliveryMode {
     }
 }
 
-/// A broker's request for permission to deliver records to a member. If two requests conflict, the lower one by `Ord` goes first.
+/// A broker's request for permission to deliver records to a member. If two requests conflict, the
+/// lower one by `Ord` goes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct DeliveryPermissionRequest {
     pub(super) last_turn: i64,
@@ -65,11 +76,11 @@ pub(super) struct DeliveryPermissionRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PermissionAnswer {
     Agreed,
-    /// The asking broker must not deliver now: the share group's member is still processing records from this broker, or is about to get
-    /// some.
+    /// The asking broker must not deliver now: the share group's member is still processing records
+    /// from this broker, or is about to get some.
     Busy,
-    /// The asking broker must wait, because this broker also wants to deliver records and has priority. This broker should now ask
-    /// again for its own permission to deliver.
+    /// The asking broker must wait, because this broker also wants to deliver records and has
+    /// priority. This broker should now ask again for its own permission to deliver.
     Outranked,
 }
 
@@ -84,28 +95,33 @@ enum PermissionPhase {
     Lending(CrossBrokerDeliveryMode),
 }
 
-/// This broker's state for one member, used to agree with the other brokers on which broker delivers records to the member next.
+/// This broker's state for one member, used to agree with the other brokers on which broker
+/// delivers records to the member next.
 #[derive(Debug, Default)]
 pub(super) struct DeliveryPermissionState {
     phase: PermissionPhase,
-    /// When the other brokers last allowed this broker to deliver, as a Lamport timestamp. If two brokers ask for permission at the same
-    /// time and their requests conflict, the broker with the lower `last_turn` goes first.
+    /// When the other brokers last allowed this broker to deliver, as a Lamport timestamp. If two
+    /// brokers ask for permission at the same time and their requests conflict, the broker with the
+    /// lower `last_turn` goes first.
     last_turn: i64,
     highest_seen: i64,
-    /// Whether, since this broker last got permission, another broker has asked that its deliveries to the member be kept apart from this
-    /// broker's. If so, this broker must ask for permission even for a delivery in the mode `CrossBrokerDeliveryMode::Together`.
+    /// Whether, since this broker last got permission, another broker has asked that its deliveries
+    /// to the member be kept apart from this broker's. If so, this broker must ask for permission
+    /// even for a delivery in the mode `CrossBrokerDeliveryMode::Together`.
     is_contested: bool,
     refusal_count: u32,
     fast_fetch_count: u32,
-    /// The delivery mode of the latest fetch that delivered records. The next two fields describe the same fetch.
+    /// The delivery mode of the latest fetch that delivered records. The next two fields describe
+    /// the same fetch.
     lent_with: CrossBrokerDeliveryMode,
     lent_at: MonoMillis,
     awaits_acknowledgement: bool,
 }
 
 impl DeliveryPermissionState {
-    /// Returns the request with which to ask the other brokers for permission to deliver records, or `None` if no permission is needed.
-    /// `is_rationed` means that the next record has failed so often that its fetch is limited to one or a few records.
+    /// Returns the request with which to ask the other brokers for permission to deliver records,
+    /// or `None` if no permission is needed. `is_rationed` means that the next record has failed so
+    /// often that its fetch is limited to one or a few records.
     pub(super) fn request_permission_if_needed(
         &mut self,
         broker: i32,
@@ -137,8 +153,9 @@ impl DeliveryPermissionState {
         Some(request)
     }
 
-    /// Called after this broker has asked the other brokers for permission to deliver records to a member. `has_objection` says whether
-    /// any of them objected. Returns whether this broker may now deliver.
+    /// Called after this broker has asked the other brokers for permission to deliver records to a
+    /// member. `has_objection` says whether any of them objected. Returns whether this broker may
+    /// now deliver.
     pub(super) fn finish_permission_request(&mut self, has_objection: bool) -> bool {
         match self.phase {
             PermissionPhase::Waiting {
@@ -162,7 +179,8 @@ impl DeliveryPermissionState {
         RETRY_PAUSE_STEP * self.refusal_count
     }
 
-    /// Drops this broker's permission to deliver, or its pending request for it. Called when the fetch ends or has nothing to deliver.
+    /// Drops this broker's permission to deliver, or its pending request for it. Called when the
+    /// fetch ends or has nothing to deliver.
     pub(super) fn release_permission(&mut self) {
         self.phase = PermissionPhase::Idle;
     }
@@ -206,7 +224,8 @@ impl DeliveryPermissionState {
         }
     }
 
-    /// Notes that a fetch has delivered records. `has_repeats` says whether any of them was a redelivery.
+    /// Notes that a fetch has delivered records. `has_repeats` says whether any of them was a
+    /// redelivery.
     pub(super) fn note_delivery(&mut self, now: MonoMillis, has_repeats: bool) {
         if let PermissionPhase::Lending(mode) = self.phase {
             self.lent_with = mode;
@@ -234,7 +253,8 @@ mod tests {
 
     const LOCK_DURATION: Duration = Duration::from_secs(30);
 
-    /// Simulates a fetch to which no other broker objects. Returns whether this broker had to ask the others for permission.
+    /// Simulates a fetch to which no other broker objects. Returns whether this broker had to ask
+    /// the others for permission.
     fn simulate_fetch(state: &mut DeliveryPermissionState, has_repeats: bool) -> bool {
         let has_asked = state.request_permission_if_needed(1, false).is_some();
         assert!(!has_asked || state.finish_permission_request(false));
@@ -333,8 +353,9 @@ mod tests {
         }
     }
 
-    /// Each of two brokers takes three steps: it asks for permission to deliver, gets the other broker's answer, and decides.
-    /// Bit `n` of `order` selects the broker that takes the `n`th of these six steps, so the loop tries every interleaving.
+    /// Each of two brokers takes three steps: it asks for permission to deliver, gets the other
+    /// broker's answer, and decides. Bit `n` of `order` selects the broker that takes the `n`th of
+    /// these six steps, so the loop tries every interleaving.
     #[test]
     fn exactly_one_of_two_competing_brokers_may_deliver_in_every_interleaving() {
         for order in (0..64_usize).filter(|it| it.count_ones() == 3) {

@@ -1,5 +1,5 @@
-//! Sends and answers `TakeShareTurn` requests. Brokers use them to agree which broker delivers records to a share group member next.
-//! See [`super::permission`].
+//! Sends and answers `TakeShareTurn` requests. Brokers use them to agree which broker delivers
+//! records to a share group member next. See [`super::permission`].
 
 use std::time::Duration;
 
@@ -14,14 +14,17 @@ use super::permission::{CrossBrokerDeliveryMode, DeliveryPermissionRequest};
 use super::session::{Session, SessionKey};
 use crate::Broker;
 
-/// How long this broker waits for another broker's answer to `TakeShareTurn`, which asks for permission to deliver records to a member.
-/// After a timeout, this broker assumes that it has permission, so an unresponsive broker cannot block deliveries.
+/// How long this broker waits for another broker's answer to `TakeShareTurn`, which asks for
+/// permission to deliver records to a member. After a timeout, this broker assumes that it has
+/// permission, so an unresponsive broker cannot block deliveries.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
-/// A broker whose answer has timed out is not asked again for this long, so that it does not delay every fetch.
+/// A broker whose answer has timed out is not asked again for this long, so that it does not delay
+/// every fetch.
 const SILENT_BROKER_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Returns whether this broker may deliver records to the session's member now, after asking the other brokers if necessary.
-/// `is_rationed` means that the next records have failed repeatedly, so they must be delivered in isolation from other records.
+/// Returns whether this broker may deliver records to the session's member now, after asking the
+/// other brokers if necessary. `is_rationed` means that the next records have failed repeatedly, so
+/// they must be delivered in isolation from other records.
 pub(super) async fn obtain_delivery_permission(
     broker: &Broker,
     session: &Session,
@@ -41,8 +44,9 @@ pub(super) async fn obtain_delivery_permission(
     session.with_permission_state(|state| state.finish_permission_request(has_objection))
 }
 
-/// Returns the brokers that get a `TakeShareTurn` request. These are all other unfenced brokers, because the group member may fetch from
-/// any of them. The list is empty if the feature level is too low for that API.
+/// Returns the brokers that get a `TakeShareTurn` request. These are all other unfenced brokers,
+/// because the group member may fetch from any of them. The list is empty if the feature level is
+/// too low for that API.
 fn brokers_to_ask(image: &MetadataImage, own: BrokerId) -> Vec<BrokerId> {
     if !image.supports(Feature::ShareTurns) {
         return Vec::new();
@@ -82,8 +86,8 @@ fn has_timed_out_recently(broker: &Broker, other: BrokerId) -> bool {
     timed_out.is_some_and(|at| clock::mono().since(at) < SILENT_BROKER_BACKOFF)
 }
 
-/// Answers `TakeShareTurn`, with which another broker asks for permission to deliver records to a share group's member. Returns whether
-/// that broker must wait.
+/// Answers `TakeShareTurn`, with which another broker asks for permission to deliver records to a
+/// share group's member. Returns whether that broker must wait.
 pub(crate) fn answer_take_share_turn(
     broker: &Broker,
     request: &TakeShareTurnRequest<'_>,

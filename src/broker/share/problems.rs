@@ -10,8 +10,9 @@ use ottla_telemetry::problems::{Code, Problem};
 use super::dead_letters::{dead_letter_config, find_and_check_topic};
 use crate::Broker;
 
-/// Reports a problem for each group whose settings prevent it from writing dead letters. Only the groups that this broker coordinates
-/// are checked. The check needs only the metadata, so it works before any member has fetched.
+/// Reports a problem for each group whose settings prevent it from writing dead letters. Only the
+/// groups that this broker coordinates are checked. The check needs only the metadata, so it works
+/// before any member has fetched.
 pub(crate) fn dead_letter_config_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     coordinated_groups_with_overrides(broker, image)
         .filter_map(|group| {
@@ -37,8 +38,9 @@ pub(super) fn coordinated_groups_with_overrides<'a>(
     })
 }
 
-/// Returns one problem report for each share group whose dead letters this broker has failed to write. Groups with a
-/// `dead_letter_config_error` are left out, because their coordinator reports them.
+/// Returns one problem report for each share group whose dead letters this broker has failed to
+/// write. Groups with a `dead_letter_config_error` are left out, because their coordinator reports
+/// them.
 pub(crate) fn dead_letter_write_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let failing: BTreeMap<_, _> = broker
         .shares
@@ -83,7 +85,8 @@ fn dead_letter_problem(group: &str, reason: &str) -> Problem {
     Problem::new(Code::DeadLettersBlocked, message).affecting("group", [group])
 }
 
-/// Builds the message that tells a client why dead letters cannot be written, and what the consequence is.
+/// Builds the message that tells a client why dead letters cannot be written, and what the
+/// consequence is.
 pub(crate) fn dead_letter_failure_message(reason: &str) -> String {
     format!(
         "Dead letters cannot be written, so their records are kept: {reason}. \

@@ -1,6 +1,8 @@
-//! Share sessions. A session holds the partitions that a member reads from this broker, and the epoch that orders the member's requests.
+//! Share sessions. A session holds the partitions that a member reads from this broker, and the
+//! epoch that orders the member's requests.
 //!
-//! When the member closes its session, or the connection that opened the session closes, the member's record locks are released.
+//! When the member closes its session, or the connection that opened the session closes, the
+//! member's record locks are released.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -26,13 +28,15 @@ use crate::context::Context;
 /// The session epochs with which a request opens and closes a session.
 pub(crate) const OPENING_EPOCH: i32 = 0;
 pub(crate) const CLOSING_EPOCH: i32 = -1;
-/// A session may list this many partitions more than the cluster has, because a member may learn of new topics before this broker does.
+/// A session may list this many partitions more than the cluster has, because a member may learn of
+/// new topics before this broker does.
 const UNKNOWN_PARTITIONS_MAX: usize = 1000;
 
 /// The approximate memory of a session, without its partitions.
 const MEMORY_BYTES_PER_SESSION: u64 = 1024;
 const MEMORY_BYTES_PER_PARTITION: u64 = 256;
-/// The words for the share session limit, as they appear in the node's problem report when it refuses a new session.
+/// The words for the share session limit, as they appear in the node's problem report when it
+/// refuses a new session.
 const SESSION_LIMIT_DESCRIPTION: &str =
     "its limit of share sessions (group.share.max.share.sessions)";
 
@@ -54,22 +58,25 @@ pub(crate) struct Session {
 struct State {
     /// The epoch of the next request; `None` once the session has ended.
     epoch: Option<i32>,
-    /// The group's settings at the last `update_partitions`. When they change, the next fetch checks all of the session's partitions again.
+    /// The group's settings at the last `update_partitions`. When they change, the next fetch
+    /// checks all of the session's partitions again.
     rules: Option<ShareRules>,
     fetched: BTreeSet<TopicIdPartition>,
-    /// The delivery state of each partition that the session uses. An entry stays when the member stops fetching the partition, because
-    /// the member may still have records locked there.
+    /// The delivery state of each partition that the session uses. An entry stays when the member
+    /// stops fetching the partition, because the member may still have records locked there.
     share_partitions: BTreeMap<TopicIdPartition, Arc<SharePartition>>,
     /// The partitions in which the member may have records locked.
     with_locks: BTreeSet<TopicIdPartition>,
     permission: DeliveryPermissionState,
-    /// The charge for the session's memory against `client.state.max.bytes`. `None` once the session has ended.
+    /// The charge for the session's memory against `client.state.max.bytes`. `None` once the
+    /// session has ended.
     hold: Option<Hold>,
 }
 
 impl State {
-    /// Returns what the member has locked: nothing, ordinary records, or one record that had to be delivered alone (`LoneRecord`).
-    /// Checking the first partition with locks is enough, because a member that holds a lone record holds no other records.
+    /// Returns what the member has locked: nothing, ordinary records, or one record that had to be
+    /// delivered alone (`LoneRecord`). Checking the first partition with locks is enough, because a
+    /// member that holds a lone record holds no other records.
     fn locked_records_kind(&mut self, member: &MemberId) -> LockedRecordsKind {
         while let Some(key) = self.with_locks.first().copied() {
             let is_alone = self.share_partitions.get(&key).and_then(|share_partition| {
@@ -89,7 +96,8 @@ impl State {
     }
 }
 
-/// Stored with the connection that opened the session, so that the session is closed when that connection ends.
+/// Stored with the connection that opened the session, so that the session is closed when that
+/// connection ends.
 #[derive(Debug)]
 pub(crate) struct CloseSessionOnDrop(Weak<Session>);
 
@@ -102,7 +110,8 @@ impl Drop for CloseSessionOnDrop {
 }
 
 impl Session {
-    /// Opens a session, which replaces the member's previous session. As in Kafka, the member keeps its record locks.
+    /// Opens a session, which replaces the member's previous session. As in Kafka, the member keeps
+    /// its record locks.
     pub(crate) fn open(cx: &Context, name: SessionKey) -> Result<Arc<Self>, Refusal> {
         let all = &cx.broker.shares.sessions;
         let holder = cx.memory_account();
@@ -139,7 +148,8 @@ impl Session {
         Ok(session)
     }
 
-    /// Finds the existing session for a request. Unless `epoch` is `CLOSING_EPOCH`, checks `epoch` and then advances the session's epoch.
+    /// Finds the existing session for a request. Unless `epoch` is `CLOSING_EPOCH`, checks `epoch`
+    /// and then advances the session's epoch.
     pub(crate) fn find_and_advance_epoch(
         cx: &Context,
         name: &SessionKey,
@@ -159,8 +169,9 @@ impl Session {
         Ok(session)
     }
 
-    /// Adds the `named` partitions to the session and removes the `forgotten` partitions. Returns the partitions that were newly added.
-    /// If the session then exceeds `partitions_max`, it is closed and the call fails.
+    /// Adds the `named` partitions to the session and removes the `forgotten` partitions. Returns
+    /// the partitions that were newly added. If the session then exceeds `partitions_max`, it is
+    /// closed and the call fails.
     pub(crate) fn update_partitions(
         &self,
         cx: &Context,
@@ -246,7 +257,8 @@ impl Session {
         self.state.lock().fetched.len()
     }
 
-    /// The next partition that may have records available. Skips partitions that the member no longer fetches.
+    /// The next partition that may have records available. Skips partitions that the member no
+    /// longer fetches.
     pub(super) fn next_ready_partition(&self) -> Option<TopicIdPartition> {
         let state = self.state.lock();
         state.epoch?;
@@ -259,7 +271,8 @@ impl Session {
         }
     }
 
-    /// Returns the group's delivery state for a partition, and attaches this session to it on first use. `None` if the session has ended.
+    /// Returns the group's delivery state for a partition, and attaches this session to it on first
+    /// use. `None` if the session has ended.
     pub(super) fn attach_to_partition(
         &self,
         cx: &Context,
@@ -289,7 +302,8 @@ impl Session {
         self.state.lock().with_locks.insert(key);
     }
 
-    /// Which kind of records the member has locked on this broker: none, ordinary records, or a record that had to be delivered alone.
+    /// Which kind of records the member has locked on this broker: none, ordinary records, or a
+    /// record that had to be delivered alone.
     pub(super) fn locked_records_kind(&self) -> LockedRecordsKind {
         self.state.lock().locked_records_kind(&self.member)
     }
@@ -301,8 +315,9 @@ impl Session {
         act(&mut self.state.lock().permission)
     }
 
-    /// Handles `request`, in which another broker asks for permission to deliver records to this session's member. Returns `true` if the
-    /// permission is refused, so that the other broker must wait.
+    /// Handles `request`, in which another broker asks for permission to deliver records to this
+    /// session's member. Returns `true` if the permission is refused, so that the other broker must
+    /// wait.
     pub(super) fn answer_whether_peer_must_wait(&self, request: DeliveryPermissionRequest) -> bool {
         let mut state = self.state.lock();
         let holding = state.locked_records_kind(&self.member);

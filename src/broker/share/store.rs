@@ -1,4 +1,5 @@
-//! Loads and saves a share partition's progress at the group's coordinator, which answers once the change is replicated.
+//! Loads and saves a share partition's progress at the group's coordinator, which answers once the
+//! change is replicated.
 
 use ottla_coordinator::group::share::StoreShare;
 use ottla_coordinator::share::Stored;
@@ -11,7 +12,8 @@ use ottla_wire::versioned;
 use crate::transactions::is_leader_below_min_isr;
 use crate::{Broker, ToErrorCode as _};
 
-/// Loads or saves a share partition's progress at the group coordinator on this broker, and waits for the result.
+/// Loads or saves a share partition's progress at the group coordinator on this broker, and waits
+/// for the result.
 pub(crate) async fn load_or_save_at_local_coordinator(
     broker: &Broker,
     store: StoreShare,
@@ -62,12 +64,14 @@ pub(super) async fn load_or_save_at_coordinator(
     })
 }
 
-/// Whether the cluster's feature level allows a share partition's delivery statistics (`Tally`) to be stored with its progress.
+/// Whether the cluster's feature level allows a share partition's delivery statistics (`Tally`) to
+/// be stored with its progress.
 pub(crate) fn cluster_can_store_record_counts(broker: &Broker) -> bool {
     broker.metadata.load().supports(Feature::ShareRetries)
 }
 
-/// Encodes the state in version 1, which adds the record counts (`Tally`). Uses version 0 if the feature level is too low for version 1.
+/// Encodes the state in version 1, which adds the record counts (`Tally`). Uses version 0 if the
+/// feature level is too low for version 1.
 pub(crate) fn encode_state(broker: &Broker, state: &Stored) -> Result<Vec<u8>, ErrorCode> {
     versioned::encode(state, cluster_can_store_record_counts(broker).into())
         .map(Vec::from)

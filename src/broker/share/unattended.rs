@@ -1,7 +1,9 @@
-//! Ensures that dead letters are written and retry delays expire even while no member of a share group is fetching.
+//! Ensures that dead letters are written and retry delays expire even while no member of a share
+//! group is fetching.
 //!
-//! A partition's leader does this work, but a new leader does not know which groups read the partition. So each group coordinator
-//! periodically tells the leaders which partitions have such work pending.
+//! A partition's leader does this work, but a new leader does not know which groups read the
+//! partition. So each group coordinator periodically tells the leaders which partitions have such
+//! work pending.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +20,9 @@ use crate::context::Context;
 const PENDING_WORK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Broker {
-    /// Periodically checks the share groups that this broker coordinates for pending dead letters and retry delays, and notifies the
-    /// partitions' leaders. A new leader would otherwise not know of that work until a member fetches. Runs until the future is dropped.
+    /// Periodically checks the share groups that this broker coordinates for pending dead letters
+    /// and retry delays, and notifies the partitions' leaders. A new leader would otherwise not
+    /// know of that work until a member fetches. Runs until the future is dropped.
     pub async fn attend_share_groups(self: Arc<Self>) {
         let mut version = None;
         let mut groups = Vec::new();
@@ -42,8 +45,9 @@ impl Broker {
     }
 }
 
-/// Finds the partitions in which the share group has pending dead letters or retries, and notifies their leaders.
-/// Returns `None` if a step fails or times out. The caller can ignore that, because it calls this function again periodically.
+/// Finds the partitions in which the share group has pending dead letters or retries, and notifies
+/// their leaders. Returns `None` if a step fails or times out. The caller can ignore that, because
+/// it calls this function again periodically.
 async fn notify_leaders_of_pending_work(broker: &Arc<Broker>, group: GroupId) -> Option<()> {
     let (partition, _) = broker
         .coordinators

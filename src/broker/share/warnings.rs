@@ -1,5 +1,5 @@
-//! Logs warnings about a share group's failed records. Each kind of warning is logged at most once per group in each one-minute period.
-//! The group's counters still count every record.
+//! Logs warnings about a share group's failed records. Each kind of warning is logged at most once
+//! per group in each one-minute period. The group's counters still count every record.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,8 +29,9 @@ pub(super) struct RecentWarnings {
     logged: BTreeSet<(GroupId, WarningKind)>,
 }
 
-/// Limits warnings to one per `kind` and share group in each `WARNING_INTERVAL`. If the caller may log its warning, returns the
-/// names of the group and the partition for the message. Otherwise, returns `None`.
+/// Limits warnings to one per `kind` and share group in each `WARNING_INTERVAL`. If the caller may
+/// log its warning, returns the names of the group and the partition for the message. Otherwise,
+/// returns `None`.
 fn admit_warning(
     broker: &Broker,
     share_partition: &SharePartition,

@@ -1,8 +1,9 @@
-//! Defers a transaction's commit or abort marker if the topic was deleted during the transaction and can still be restored
-//! (decision 0032).
+//! Defers a transaction's commit or abort marker if the topic was deleted during the transaction
+//! and can still be restored (decision 0032).
 //!
-//! Invariant C3: such a transaction completes only once its outcome is recorded in the metadata. If the topic is restored, the controller's
-//! node writes the marker. Until the marker is written, the producer may not add a partition of that topic to a new transaction.
+//! Invariant C3: such a transaction completes only once its outcome is recorded in the metadata. If
+//! the topic is restored, the controller's node writes the marker. Until the marker is written, the
+//! producer may not add a partition of that topic to a new transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,12 +25,13 @@ use crate::Broker;
 use crate::kept_topics::alter_deleted_topic;
 use crate::partitions::await_metadata_applied;
 
-/// How long the controller may take to record a transaction's outcome for a deleted topic. After a timeout, the transaction
-/// coordinator retries.
+/// How long the controller may take to record a transaction's outcome for a deleted topic. After a
+/// timeout, the transaction coordinator retries.
 const DEFER_MARKER_TIMEOUT_MS: i32 = 5000;
 
-/// Asks the controller to record the transaction's outcome (commit or abort) for each deleted topic that may lack the marker.
-/// Returns the failures. `before` is the metadata from before the transaction's first marker was sent.
+/// Asks the controller to record the transaction's outcome (commit or abort) for each deleted topic
+/// that may lack the marker. Returns the failures. `before` is the metadata from before the
+/// transaction's first marker was sent.
 pub(super) async fn defer_markers_of_deleted_topics(
     broker: &Broker,
     before: &MetadataImage,
@@ -48,8 +50,8 @@ pub(super) async fn defer_markers_of_deleted_topics(
         topic.is_some_and(|topic| topic.name() == name)
             && earlier.is_some_and(|it| it.deleted_at == deletion.deleted_at)
     };
-    // Group by topic id, because the controller records one outcome per topic. A topic that was restored under another name can appear
-    // in `partitions` under both names.
+    // Group by topic id, because the controller records one outcome per topic. A topic that was
+    // restored under another name can appear in `partitions` under both names.
     let mut lacking: BTreeMap<TopicId, (Arc<str>, Vec<i32>)> = BTreeMap::new();
     for (name, indexes) in by_topic(partitions) {
         let name: Arc<str> = name.into();
@@ -74,9 +76,10 @@ pub(super) async fn defer_markers_of_deleted_topics(
     failures
 }
 
-/// Waits briefly until this broker has applied the metadata that list the producer's deferred markers. Those are transaction markers
-/// that could not be written because their topic was deleted. The coordinator must know of them before it lets the producer begin
-/// another transaction. Returns `false` if the wait fails.
+/// Waits briefly until this broker has applied the metadata that list the producer's deferred
+/// markers. Those are transaction markers that could not be written because their topic was
+/// deleted. The coordinator must know of them before it lets the producer begin another
+/// transaction. Returns `false` if the wait fails.
 async fn await_deferred_marker_metadata(broker: &Broker, producer_id: i64) -> bool {
     let image = broker.metadata.image();
     let has_deferred = image
@@ -140,7 +143,8 @@ pub(crate) fn defer_marker_command(request: &DeferTxnMarkerRequest) -> AlterKept
     }
 }
 
-/// Tries once to write each deferred transaction marker whose topic has been restored. Returns whether any marker must be retried.
+/// Tries once to write each deferred transaction marker whose topic has been restored. Returns
+/// whether any marker must be retried.
 pub(crate) async fn write_deferred_markers(broker: &Arc<Broker>) -> bool {
     let image = broker.metadata.image();
     let mut is_left = false;
@@ -153,8 +157,9 @@ pub(crate) async fn write_deferred_markers(broker: &Arc<Broker>) -> bool {
                 topic: topic.name().clone(),
                 partition: *index,
             });
-            // These errors mean that no marker is needed. The first two report a newer producer or coordinator epoch in the log, so the
-            // transaction ended before the topic was deleted. `PolicyViolation` means that the partition is a mirror's read-only copy.
+            // These errors mean that no marker is needed. The first two report a newer producer or
+            // coordinator epoch in the log, so the transaction ended before the topic was deleted.
+            // `PolicyViolation` means that the partition is a mirror's read-only copy.
             let ended = &[
                 ErrorCode::InvalidProducerEpoch,
                 ErrorCode::TransactionCoordinatorFenced,
@@ -199,8 +204,9 @@ mod tests {
     use super::*;
     use crate::handler::tests::with_test_node;
 
-    /// Invariant C3: when a topic is deleted during a transaction, its marker is deferred until the topic is restored. The producer must
-    /// not begin a new transaction before its coordinator knows of that marker. Otherwise the marker could end the new transaction too.
+    /// Invariant C3: when a topic is deleted during a transaction, its marker is deferred until the
+    /// topic is restored. The producer must not begin a new transaction before its coordinator
+    /// knows of that marker. Otherwise the marker could end the new transaction too.
     #[test]
     fn a_transaction_waits_until_its_coordinator_knows_the_deferred_marker() {
         with_test_node(&[], |world| async move {
@@ -228,7 +234,8 @@ mod tests {
             let failures =
                 defer_markers_of_deleted_topics(broker, &before, &marker, &partitions).await;
             assert!(failures.is_empty(), "{failures:?}");
-            // Pretend that the broker has not yet applied the metadata record with the deferred marker.
+            // Pretend that the broker has not yet applied the metadata record with the deferred
+            // marker.
             broker.applied.send_replace(before.version());
             assert_eq!(
                 defer_markers_of_deleted_topics(broker, &before, &marker, &partitions)

@@ -1,7 +1,7 @@
 //! Writes a transaction's marker to partitions that this broker leads.
 //!
-//! A marker counts as written once the in-sync replicas have it. In `__consumer_offsets`, the group coordinator writes the marker, and
-//! applies the transaction's offset commits at the same time.
+//! A marker counts as written once the in-sync replicas have it. In `__consumer_offsets`, the group
+//! coordinator writes the marker, and applies the transaction's offset commits at the same time.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -24,10 +24,12 @@ use crate::ToErrorCode as _;
 use crate::partitions::{TopicNameOrId, await_local_leader};
 use crate::wait::{PendingResults, outcome_or_timeout};
 
-/// How long the replication of a marker may take. After a timeout, the transaction's coordinator sends the marker again.
+/// How long the replication of a marker may take. After a timeout, the transaction's coordinator
+/// sends the marker again.
 const MARKER_REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The state of a marker's write to one partition: refused, submitted to the replica, or submitted to the group coordinator.
+/// The state of a marker's write to one partition: refused, submitted to the replica, or submitted
+/// to the group coordinator.
 enum MarkerWriteState {
     Refused(ErrorCode),
     InLog(Arc<Replica>),
@@ -47,7 +49,8 @@ pub(crate) async fn write_markers(
     let wait = PendingResults::new(partitions.len());
     let mut begun = Vec::with_capacity(partitions.len());
     for (part, of) in partitions.iter().enumerate() {
-        // Yield now and then. A transaction may have thousands of partitions, and other tasks share this thread.
+        // Yield now and then. A transaction may have thousands of partitions, and other tasks share
+        // this thread.
         tokio::task::coop::consume_budget().await;
         let leader = await_local_leader(broker, TopicNameOrId::Name(&of.topic), of.partition).await;
         let of_groups =
@@ -90,7 +93,8 @@ pub(crate) async fn write_markers(
             MarkerWriteState::WithGroups(pending) => match pending.answer().await {
                 Ok(()) => ErrorCode::None,
                 Err(GroupError::Producer(error)) => error.code(),
-                // The transaction coordinator does not expect a group coordinator's error codes. `NotLeaderOrFollower` makes it retry.
+                // The transaction coordinator does not expect a group coordinator's error codes.
+                // `NotLeaderOrFollower` makes it retry.
                 Err(_) => ErrorCode::NotLeaderOrFollower,
             },
         });
@@ -98,7 +102,8 @@ pub(crate) async fn write_markers(
     codes
 }
 
-/// Submits the marker to the replica. The marker is dropped if the replica's queue stays full until `deadline`.
+/// Submits the marker to the replica. The marker is dropped if the replica's queue stays full until
+/// `deadline`.
 async fn submit_marker(
     replica: &Replica,
     marker: &MarkerAppend,

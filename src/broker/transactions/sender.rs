@@ -1,7 +1,9 @@
-//! Sends the commit and abort markers of the transactions that this broker coordinates to the leaders of their partitions.
+//! Sends the commit and abort markers of the transactions that this broker coordinates to the
+//! leaders of their partitions.
 //!
-//! - Invariant C3: a transaction is complete when each of its partitions has committed a marker, or was deleted (see `deferred`). Until
-//!   then the marker is resent, for as long as this broker is the transaction's coordinator.
+//! - Invariant C3: a transaction is complete when each of its partitions has committed a marker, or
+//!   was deleted (see `deferred`). Until then the marker is resent, for as long as this broker is
+//!   the transaction's coordinator.
 //! - Each transaction has its own task, so a stuck transaction does not delay other transactions.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,10 +35,12 @@ const RESEND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration:
 /// How often a warning is logged for a transaction that does not complete.
 const STUCK_WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
-/// The partitions to which a transaction's commit or abort marker could not be written, each with the reason.
+/// The partitions to which a transaction's commit or abort marker could not be written, each with
+/// the reason.
 pub(super) type MarkerFailures = Vec<(TopicPartition, String)>;
 
-/// Sends the markers of each transaction that a coordinator on this broker commits or aborts. Must run inside a `LocalSet`.
+/// Sends the markers of each transaction that a coordinator on this broker commits or aborts. Must
+/// run inside a `LocalSet`.
 pub async fn send_markers(broker: Arc<Broker>) {
     let Some(mut jobs) = broker.transactions.take_jobs() else {
         return;
@@ -57,8 +61,8 @@ pub async fn send_markers(broker: Arc<Broker>) {
     }
 }
 
-/// Sends one transaction's markers until all are written. Returns `false` if this broker stops being the coordinator first, in which
-/// case the next coordinator writes the rest.
+/// Sends one transaction's markers until all are written. Returns `false` if this broker stops
+/// being the coordinator first, in which case the next coordinator writes the rest.
 pub(super) async fn complete_transaction(
     broker: Arc<Broker>,
     mut job: Job<TransactionMachine>,
@@ -77,7 +81,8 @@ pub(super) async fn complete_transaction(
     let before = broker.metadata.image();
     // If a partition returns one of these errors, it needs no marker:
     // - `InvalidProducerEpoch`: a later coordinator has already completed this transaction.
-    // - `PolicyViolation`: the partition is mirrored, so it has refused the transaction's records too.
+    // - `PolicyViolation`: the partition is mirrored, so it has refused the transaction's records
+    //   too.
     let ended = &[ErrorCode::InvalidProducerEpoch, ErrorCode::PolicyViolation];
     let mut backoff = RESEND_BACKOFF;
     let mut warned = clock::mono();
@@ -118,15 +123,17 @@ pub(super) async fn complete_transaction(
     false
 }
 
-/// The leader of a partition. `None` if the partition does not exist, and `Some(None)` if it has no leader.
+/// The leader of a partition. `None` if the partition does not exist, and `Some(None)` if it has no
+/// leader.
 #[expect(clippy::option_option, reason = "the three cases of the doc")]
 fn leader_of(image: &MetadataImage, of: &TopicPartition) -> Option<Option<BrokerId>> {
     let topic = find_topic(image, TopicNameOrId::Name(&of.topic)).ok()?;
     Some(find_partition(topic, of.partition).ok()?.1.leader)
 }
 
-/// Sends the marker to the leaders of all `partitions` in parallel, without retries, and returns the failures. An error code in
-/// `ended` is not a failure: it means that the partition no longer needs the marker.
+/// Sends the marker to the leaders of all `partitions` in parallel, without retries, and returns
+/// the failures. An error code in `ended` is not a failure: it means that the partition no longer
+/// needs the marker.
 pub(super) async fn send_marker_to_leaders(
     broker: &Arc<Broker>,
     image: &MetadataImage,
@@ -224,7 +231,8 @@ fn markers_request(
     WriteTxnMarkersRequest { markers }
 }
 
-/// The error code for each of `partitions`. A partition that is missing from the response counts as failed.
+/// The error code for each of `partitions`. A partition that is missing from the response counts as
+/// failed.
 fn partition_error_codes(
     response: &WriteTxnMarkersResponse<'_>,
     partitions: &[TopicPartition],

@@ -1,10 +1,12 @@
-//! Before a transaction first writes to a partition, the partition's leader checks with the transaction coordinator (KIP-890).
+//! Before a transaction first writes to a partition, the partition's leader checks with the
+//! transaction coordinator (KIP-890).
 //!
-//! In version 2 of the transaction protocol, the check adds the partition to the transaction. In version 1, the check verifies that the
-//! client has added the partition, and can be disabled.
+//! In version 2 of the transaction protocol, the check adds the partition to the transaction. In
+//! version 1, the check verifies that the client has added the partition, and can be disabled.
 //!
-//! The transaction may end while the check is running. The leader therefore notes its log end offset before the check, and the log
-//! refuses the write if a commit or abort marker for the producer was appended after that point.
+//! The transaction may end while the check is running. The leader therefore notes its log end
+//! offset before the check, and the log refuses the write if a commit or abort marker for the
+//! producer was appended after that point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,8 +31,9 @@ use crate::ToErrorCode as _;
 use crate::context::Context;
 use crate::partitions::await_leader_view;
 
-/// How many times to ask a coordinator that is still writing the previous transaction's markers. Each attempt waits at the coordinator
-/// for up to 100 ms. Retrying here is faster than returning an error, after which the franz-go client sleeps for five seconds.
+/// How many times to ask a coordinator that is still writing the previous transaction's markers.
+/// Each attempt waits at the coordinator for up to 100 ms. Retrying here is faster than returning
+/// an error, after which the franz-go client sleeps for five seconds.
 const CONCURRENT_TRANSACTION_TRIES_MAX: u32 = 20;
 
 /// The transaction to which a request claims to belong.
@@ -45,13 +48,15 @@ pub(crate) struct TransactionIdentity {
 /// Why a partition could not be verified as part of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VerificationError {
-    /// The coordinator is unavailable, or its answer fits no other variant. The client should retry.
+    /// The coordinator is unavailable, or its answer fits no other variant. The client should
+    /// retry.
     NoAnswer,
     /// The markers of the producer's previous transaction are still being written.
     Concurrent,
     /// The client has not added the partition to the transaction.
     NotAdded,
-    /// The coordinator refused the request, usually because the producer's id or epoch is not the current one.
+    /// The coordinator refused the request, usually because the producer's id or epoch is not the
+    /// current one.
     Refused(ErrorCode),
 }
 
@@ -61,8 +66,8 @@ impl VerificationError {
             ErrorCode::None => return None,
             ErrorCode::ConcurrentTransactions => Self::Concurrent,
             ErrorCode::TransactionAbortable => Self::NotAdded,
-            // Report `InvalidProducerEpoch` instead. A producer treats `ProducerFenced` as fatal, whereas after `InvalidProducerEpoch` it
-            // can abort and continue with a new epoch.
+            // Report `InvalidProducerEpoch` instead. A producer treats `ProducerFenced` as fatal,
+            // whereas after `InvalidProducerEpoch` it can abort and continue with a new epoch.
             ErrorCode::ProducerFenced => Self::Refused(ErrorCode::InvalidProducerEpoch),
             ErrorCode::InvalidProducerIdMapping
             | ErrorCode::InvalidRequest
@@ -73,20 +78,22 @@ impl VerificationError {
     }
 }
 
-/// The state of a partition, noted before the leader asks the transaction coordinator to verify a write.
+/// The state of a partition, noted before the leader asks the transaction coordinator to verify a
+/// write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Verification {
     /// The write is allowed only in this leader epoch.
     pub(crate) leader_epoch: LeaderEpoch,
-    /// Passed to the log with the write, so that the log can detect a commit or abort marker that was appended during the verification.
+    /// Passed to the log with the write, so that the log can detect a commit or abort marker that
+    /// was appended during the verification.
     pub(crate) context: TxnContext,
-    /// Whether the broker must ask the transaction coordinator, before the write, to confirm that the partition belongs to the
-    /// transaction. See [`verify_with_coordinator`].
+    /// Whether the broker must ask the transaction coordinator, before the write, to confirm that
+    /// the partition belongs to the transaction. See [`verify_with_coordinator`].
     pub(crate) needs_coordinator: bool,
 }
 
-/// Starts to verify a transactional write. Waits until the partition's log is open, notes the log's state, and decides whether the
-/// transaction coordinator must be asked.
+/// Starts to verify a transactional write. Waits until the partition's log is open, notes the log's
+/// state, and decides whether the transaction coordinator must be asked.
 pub(crate) async fn begin_verification(
     cx: &Context,
     replica: &Arc<Replica>,
@@ -114,8 +121,8 @@ pub(crate) async fn begin_verification(
     })
 }
 
-/// Asks the coordinator to confirm that `partitions` belong to the transaction. Returns the unconfirmed partitions, each with the reason.
-/// The caller must not write to those partitions.
+/// Asks the coordinator to confirm that `partitions` belong to the transaction. Returns the
+/// unconfirmed partitions, each with the reason. The caller must not write to those partitions.
 pub(crate) async fn verify_with_coordinator(
     broker: &Broker,
     claim: &TransactionIdentity,
@@ -239,7 +246,8 @@ fn build_add_partitions_request(
     }
 }
 
-/// The partitions that the response does not confirm, each with the reason. A partition that the response omits is unconfirmed.
+/// The partitions that the response does not confirm, each with the reason. A partition that the
+/// response omits is unconfirmed.
 fn unverified_partitions(
     response: &AddPartitionsToTxnResponse<'_>,
     partitions: &BTreeSet<TopicPartition>,

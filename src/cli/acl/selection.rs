@@ -50,7 +50,8 @@ pub(super) struct Selection {
     /// A transactional id, or * for all (repeatable)
     #[arg(long, value_name = "NAME")]
     transactional_id: Vec<String>,
-    /// A subject of the schema registry, or * for all (repeatable); it is listed as the topic @subject:NAME
+    /// A subject of the schema registry, or * for all (repeatable); it is listed as the topic
+    /// @subject:NAME
     #[arg(long, value_name = "NAME", value_parser = words::subject, conflicts_with_all = ["producer", "consumer"])]
     subject: Vec<String>,
     /// The cluster resource

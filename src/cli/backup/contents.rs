@@ -1,4 +1,5 @@
-//! The lines that `ottla backup list TOPIC` and `ottla backup restore` print about a topic in a backup.
+//! The lines that `ottla backup list TOPIC` and `ottla backup restore` print about a topic in a
+//! backup.
 
 use std::io::{self, Write};
 

@@ -24,8 +24,8 @@ pub(crate) struct Options {
     /// The name of the new topic, which must not exist [default: the same name]
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
-    /// The id of the backup, as `ottla backup list TOPIC` shows it; required if several topics have had
-    /// the name [default: the newest one that has the topic]
+    /// The id of the backup, as `ottla backup list TOPIC` shows it; required if several topics have
+    /// had the name [default: the newest one that has the topic]
     #[arg(long, value_name = "ID")]
     backup: Option<i64>,
     /// Set retention.ms=-1 on the new topic, so that old records do not expire at once

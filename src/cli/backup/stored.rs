@@ -16,7 +16,8 @@ use crate::{Reporting, say, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {
-    /// Show this topic's id, offsets, groups and damage in each backup; this needs Alter on the cluster
+    /// Show this topic's id, offsets, groups and damage in each backup; this needs Alter on the
+    /// cluster
     topic: Option<String>,
     /// Show the topic only in this backup; the JSON then has more of its partitions and groups
     #[arg(long, value_name = "ID", requires = "topic")]
@@ -78,7 +79,8 @@ async fn list_topic(topic: String, backup: Option<i64>, reporting: Reporting) ->
 
 async fn list_all(reporting: Reporting) -> Result<()> {
     let status = calls::checked_status(&mut reporting.connect.client()?).await?;
-    // Without the store, the list would lack the pins and the backups that the metadata do not record.
+    // Without the store, the list would lack the pins and the backups that the metadata do not
+    // record.
     let doubts = if status.url.is_none() || status.checking {
         problems::of_store(&status)
     } else {

@@ -22,7 +22,8 @@ pub(super) struct Load<'m> {
     pace: Pace,
     payloads: Payloads,
     sent: u64,
-    /// Sleeps until the next record is due. The runtime's timer would add a millisecond to every latency.
+    /// Sleeps until the next record is due. The runtime's timer would add a millisecond to every
+    /// latency.
     alarm: Option<JoinHandle<()>>,
     /// Set if the benchmark measures the latency of acknowledgements.
     meter: Option<&'m mut Meter>,

@@ -16,7 +16,8 @@ use crate::Reporting;
 use crate::configs::{self, Entry, Kind};
 use crate::output::{Report, Table, joined, print, printable};
 
-/// A setting that only ottla has. An Apache Kafka broker lacks it, and uses all of its own settings.
+/// A setting that only ottla has. An Apache Kafka broker lacks it, and uses all of its own
+/// settings.
 const ONLY_IN_OTTLA: &str = "http.listener";
 
 #[derive(Debug, clap::Subcommand)]
@@ -120,7 +121,8 @@ async fn show(
     outcome
 }
 
-/// The settings of the live brokers, or of one of them, by key. The second value is the first failure to ask a broker.
+/// The settings of the live brokers, or of one of them, by key. The second value is the first
+/// failure to ask a broker.
 async fn of_brokers(client: &mut Client, id: Option<i32>) -> Result<(Vec<Setting>, Result<()>)> {
     let mut brokers = client.metadata(Topics::NONE).await?.brokers;
     if let Some(id) = id {

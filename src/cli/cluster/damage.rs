@@ -18,7 +18,8 @@ pub(super) struct Damage {
     pub(super) damaged_replicas: Vec<ReplicaLog>,
     /// One entry for each live broker that can report them.
     repairs: Vec<Repairs>,
-    /// Replicas that are offline although their brokers run, and that no broker has described as damaged.
+    /// Replicas that are offline although their brokers run, and that no broker has described as
+    /// damaged.
     #[serde(skip)]
     offline: Vec<String>,
     /// The names of the partitions with a replica that may lack its last records.
@@ -38,7 +39,8 @@ struct Repairs {
 }
 
 impl Damage {
-    /// Asks the live brokers. The damaged replicas of a broker that does not answer still appear as offline in the metadata.
+    /// Asks the live brokers. The damaged replicas of a broker that does not answer still appear as
+    /// offline in the metadata.
     pub(super) async fn query(client: &Client, metadata: &Metadata) -> Self {
         let answers = replica_logs::query_damaged(client, metadata).await;
         let repairs = answers.iter().filter_map(|(broker, answer)| {

@@ -1,4 +1,5 @@
-//! `ottla cluster downgrade`: lowers the feature level, so that an older release can open the cluster's data.
+//! `ottla cluster downgrade`: lowers the feature level, so that an older release can open the
+//! cluster's data.
 
 use std::io::{self, Write};
 

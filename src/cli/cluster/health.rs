@@ -120,7 +120,8 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
     }
 }
 
-/// The time that a node has for one answer. A node that hangs must not use up the whole timeout, but a longer timeout must help a slow node.
+/// The time that a node has for one answer. A node that hangs must not use up the whole timeout,
+/// but a longer timeout must help a slow node.
 fn answer_time(timeout: Duration) -> Duration {
     (timeout / 20)
         .clamp(ANSWER_WITHIN, ANSWER_WITHIN * 10)
@@ -159,7 +160,8 @@ async fn look(options: &mut Options, security: &Arc<Security>) -> (Verdict, bool
     (verdict, is_login_refused)
 }
 
-/// Names the bootstrap addresses at which another cluster answers, because the verdict could then be about the wrong cluster.
+/// Names the bootstrap addresses at which another cluster answers, because the verdict could then
+/// be about the wrong cluster.
 async fn other_clusters(
     view: &View,
     bootstrap: &[HostPort],

@@ -19,11 +19,12 @@ pub(crate) struct Options {
     /// The old cluster's remote.storage.url, or its directory below that URL; it is only read
     #[arg(long, value_name = "URL")]
     from: String,
-    /// The ids of all brokers of the new cluster; give the same ones on every node [default: the ids in
-    /// --peers, or only this node]
+    /// The ids of all brokers of the new cluster; give the same ones on every node
+    /// [default: the ids in --peers, or only this node]
     #[arg(long, value_name = "N,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     nodes: Vec<i32>,
-    /// The rack of every broker, to spread each partition over the racks; give the same ones on every node
+    /// The rack of every broker, to spread each partition over the racks; give the same ones on
+    /// every node
     #[arg(long, value_name = "N=RACK,...", value_delimiter = ',', value_parser = broker_and_rack)]
     racks: Vec<(i32, String)>,
     /// The id of the backup, as --list shows it [default: the newest complete one]
@@ -35,18 +36,19 @@ pub(crate) struct Options {
     /// Leave out users and other secrets, so that backup.passphrase is not needed
     #[arg(long)]
     without_secrets: bool,
-    /// Set retention.ms=-1 on all topics, so that the records of an old backup do not expire at the start;
-    /// implies --pause-mirrors
+    /// Set retention.ms=-1 on all topics, so that the records of an old backup do not expire at the
+    /// start; implies --pause-mirrors
     #[arg(long)]
     keep_records: bool,
     /// Start with the mirrors paused, so that they do not delete what their sources have deleted
     #[arg(long)]
     pause_mirrors: bool,
-    /// Restore a topic or one partition without its records, for example because the store has lost some
-    /// of them (repeatable)
+    /// Restore a topic or one partition without its records, for example because the store has lost
+    /// some of them (repeatable)
     #[arg(long, value_name = "TOPIC[:PARTITION]")]
     skip_topic: Vec<String>,
-    /// Download and check this node's part of the backup, show what would be restored, and write nothing
+    /// Download and check this node's part of the backup, show what would be restored, and write
+    /// nothing
     #[arg(long)]
     dry_run: bool,
     /// Print a table or JSON

@@ -130,7 +130,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
             "note: this program supports level {FEATURE_MAX}, but the contacted broker runs an older release"
         ));
         if from >= to {
-            // No request reaches the controller in this case, so it cannot notice that this broker was left out of an update.
+            // No request reaches the controller in this case, so it cannot notice that this broker
+            // was left out of an update.
             ensure_one_release(&mut client).await?;
         }
     }

@@ -1,6 +1,8 @@
-//! `ottla __names WORDS`: the topics, groups, subjects or profiles that can follow the words of an unfinished command line, one on each line.
+//! `ottla __names WORDS`: the topics, groups, subjects or profiles that can follow the words of an
+//! unfinished command line, one on each line.
 //!
-//! The exit code is 1 if something other than a name follows. A cluster that fails or is slow yields no names and no message.
+//! The exit code is 1 if something other than a name follows. A cluster that fails or is slow
+//! yields no names and no message.
 
 use std::ffi::OsString;
 use std::io::Write as _;
@@ -20,7 +22,8 @@ use crate::profile::{Store, expand_home};
 use crate::registry::Location;
 use crate::{Connect, target};
 
-/// The first argument with which the scripts call the program. Clap does not know it, so that it is not completed itself.
+/// The first argument with which the scripts call the program. Clap does not know it, so that it is
+/// not completed itself.
 pub(crate) const REQUEST: &str = "__names";
 /// A placeholder for the word at the cursor, so that the parser shows which argument that word
 /// belongs to.

@@ -60,7 +60,8 @@ impl Cursor {
         }
     }
 
-    /// Notes whether a fetch came back without records although the log has some. Returns whether a warning is due.
+    /// Notes whether a fetch came back without records although the log has some. Returns whether a
+    /// warning is due.
     pub(super) fn note_fetch(&mut self, is_withheld: bool, now: MonoMillis) -> bool {
         let since = self.withheld_since.unwrap_or(now);
         let is_due = is_withheld && now.since(since) >= WITHHELD_MAX;

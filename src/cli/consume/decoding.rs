@@ -41,7 +41,8 @@ impl DecodeFlags {
         self.decode.is_some()
     }
 
-    /// The registry to search a topic with. Unless the user has chosen, that depends on whether the topic has a subject.
+    /// The registry to search a topic with. Unless the user has chosen, that depends on whether the
+    /// topic has a subject.
     pub(super) async fn registry_for(
         &self,
         topic: &str,
@@ -171,11 +172,13 @@ pub(super) struct Reading {
     id: Option<SchemaId>,
     format: Option<Format>,
     pub(super) json: Option<Value>,
-    /// The text of a JSON record, if `json` holds some of its numbers as strings to keep their digits.
+    /// The text of a JSON record, if `json` holds some of its numbers as strings to keep their
+    /// digits.
     exact: Option<String>,
     /// The fields in which `json` has decimals as strings.
     pub(super) decimal_fields: Arc<[String]>,
-    /// Why there is no JSON. In the console there may be both, and this then says why the JSON is doubtful.
+    /// Why there is no JSON. In the console there may be both, and this then says why the JSON is
+    /// doubtful.
     pub(super) problem: Option<String>,
 }
 
@@ -190,7 +193,8 @@ impl Reading {
         }
     }
 
-    /// Keeps the long numbers of a JSON record as numbers, because `ottla produce` would store a string as a string.
+    /// Keeps the long numbers of a JSON record as numbers, because `ottla produce` would store a
+    /// string as a string.
     fn with_numbers_of(mut self, payload: &[u8]) -> Self {
         let is_json_record = self.format == Some(Format::Json) && self.json.is_some();
         if is_json_record && serde_json::from_slice::<Value>(payload).ok() != self.json {
@@ -213,7 +217,8 @@ impl Reading {
             .or_else(|| self.json.as_ref().map(Value::to_string))
     }
 
-    /// Adds fields to a record's JSON. The stored bytes stay in it, so that `ottla produce` makes an exact copy.
+    /// Adds fields to a record's JSON. The stored bytes stay in it, so that `ottla produce` makes
+    /// an exact copy.
     pub(super) fn add_to(self, record: &mut Value, side: Side) {
         let mut add = |suffix: &str, value| record[format!("{}_{suffix}", side.name())] = value;
         if self.id.is_some() || self.format.is_some() {

@@ -1,7 +1,7 @@
 //! Keeps the topics of `consume --regex` up to date while it waits for records.
 //!
-//! A partition that appears later is read from its start, so that the records from before its discovery are not lost.
-//! That includes the old records of a restored topic.
+//! A partition that appears later is read from its start, so that the records from before its
+//! discovery are not lost. That includes the old records of a restored topic.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +37,8 @@ impl Discovery {
         })
     }
 
-    /// Reduces `all` to the matching topics, and tells the user how they differ from the `known` ones.
+    /// Reduces `all` to the matching topics, and tells the user how they differ from the `known`
+    /// ones.
     pub(super) fn select(&self, known: &Metadata, mut all: Metadata) -> Metadata {
         all.topics.retain(|name, topic| {
             !topic.is_internal && self.patterns.iter().any(|it| it.matches(name))
@@ -84,7 +85,8 @@ impl Discovery {
                     .or_insert_with(|| {
                         let position = self.parked.remove(&(topic.id, index)).unwrap_or(0);
                         let mut cursor = Cursor::new(position, None);
-                        // The user did not choose this position, so it is no error if the log starts later.
+                        // The user did not choose this position, so it is no error if the log
+                        // starts later.
                         cursor.is_proven = true;
                         cursor
                     });

@@ -41,7 +41,8 @@ use crate::value::{duration, rfc3339};
 use crate::{Reporting, embedded, say};
 
 const FETCH_BYTES: i32 = 1 << 20;
-/// How long a fetch waits for records that the broker has to download. Kafka gives its object store the same time.
+/// How long a fetch waits for records that the broker has to download. Kafka gives its object store
+/// the same time.
 const FETCH_WAIT_MS: i32 = 500;
 const DAMAGED: &str = "the log is damaged or its disk has failed; see `ottla log repair`";
 const WITHHELD: &str = "the broker has not delivered the records in time; if the topic is tiered, see `ottla remote status`";
@@ -63,7 +64,8 @@ pub(crate) struct Options {
     /// Continue from where an earlier run of the same search stopped
     #[arg(long, value_name = "PARTITION:OFFSET,...", value_delimiter = ',')]
     resume: Vec<Place>,
-    /// Stop after this many matching records, at most 1000; the search also stops after 4 MiB of matches
+    /// Stop after this many matching records, at most 1000; the search also stops after 4 MiB of
+    /// matches
     #[arg(short = 'n', long, value_name = "N", default_value = "20", value_parser = clap::value_parser!(u16).range(1..=1000))]
     max_messages: u16,
     /// Stop after this time

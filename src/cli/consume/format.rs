@@ -149,7 +149,8 @@ impl RecordFormat {
         ])
     }
 
-    /// The whole format if it is a word such as `json`, which is more likely meant as the name of a format.
+    /// The whole format if it is a word such as `json`, which is more likely meant as the name of a
+    /// format.
     pub(super) fn word(&self) -> Option<&[u8]> {
         match self.0.as_slice() {
             [Piece::Literal(word)]
@@ -173,7 +174,8 @@ impl RecordFormat {
         self.write_with(record, [record.key, record.value], out)
     }
 
-    /// Prints `key` and `value` for `%k` and `%v`. Sizes, hex and base64 are always those of the stored bytes.
+    /// Prints `key` and `value` for `%k` and `%v`. Sizes, hex and base64 are always those of the
+    /// stored bytes.
     pub(super) fn write_with(
         &self,
         record: &Shown<'_>,

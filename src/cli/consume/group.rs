@@ -67,7 +67,8 @@ pub(super) async fn run(
     }
 }
 
-/// Moves the cursors to where the group would continue, without joining it. An offset outside of the log counts as none.
+/// Moves the cursors to where the group would continue, without joining it. An offset outside of
+/// the log counts as none.
 pub(super) async fn resume(
     client: &mut Client,
     group: &str,

@@ -41,7 +41,8 @@ pub(super) struct PlaceLookup {
     pub(super) speaker: Speaker,
     /// Where to start without a committed offset.
     pub(super) reset: At,
-    /// The topics to which `reset` applies. Others appeared while the command ran, and are read from their start.
+    /// The topics to which `reset` applies. Others appeared while the command ran, and are read
+    /// from their start.
     pub(super) first_topics: Vec<String>,
     pub(super) isolation: Isolation,
     pub(super) is_bounded: bool,

@@ -126,8 +126,9 @@ impl Printer {
         left.map_or(most, |left| left.min(most))
     }
 
-    /// Prints the records that a share group has lent, and skips the others in their batches. Adds their offsets to `printed`, even
-    /// if it fails, and returns whether it has printed all of them.
+    /// Prints the records that a share group has lent, and skips the others in their batches. Adds
+    /// their offsets to `printed`, even if it fails, and returns whether it has printed all of
+    /// them.
     pub(super) fn print_lent(
         &mut self,
         topic: &str,

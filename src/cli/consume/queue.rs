@@ -1,8 +1,9 @@
 //! `ottla consume --queue`: reads as a member of a share group.
 //!
 //! - A record is acknowledged only after it has been printed and flushed.
-//! - Every delivery counts towards a record's limit, so the command borrows no record that it will not print. It therefore asks one
-//!   leader at a time, and the first signal lets the current fetch finish.
+//! - Every delivery counts towards a record's limit, so the command borrows no record that it will
+//!   not print. It therefore asks one leader at a time, and the first signal lets the current fetch
+//!   finish.
 
 mod membership;
 mod receipt;
@@ -32,9 +33,11 @@ use crate::{message, say};
 /// How long one round over all leaders waits for records, after a round that found none.
 const ROUND_WAIT: Duration = Duration::from_millis(300);
 const RECORDS_PER_FETCH: u16 = 500;
-/// If printing takes longer than this, the next fetch asks for one record, so that a slow reader does not outlast the locks.
+/// If printing takes longer than this, the next fetch asks for one record, so that a slow reader
+/// does not outlast the locks.
 const SLOW_OUTPUT: Duration = Duration::from_millis(500);
-/// Apache Kafka reports no start offset before the first acknowledgement, so `--exit` waits this long for records there.
+/// Apache Kafka reports no start offset before the first acknowledgement, so `--exit` waits this
+/// long for records there.
 const UNREPORTED_WAIT: Duration = Duration::from_secs(10);
 /// How long the command tries to leave its group cleanly.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
@@ -137,7 +140,8 @@ impl Worker<'_> {
             problem: None,
         };
         while !printer.is_full() && !is_stopping.get() {
-            // Another round would get the released records again, until they reach their delivery limit.
+            // Another round would get the released records again, until they reach their delivery
+            // limit.
             if self.options.release && self.last_loan.is_some() {
                 say(
                     "each released record has used up one delivery attempt, and is not delivered again if that was its last",
@@ -176,7 +180,8 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Fetches once from each leader, and returns whether any had records. A leader that fails does not exclude the others.
+    /// Fetches once from each leader, and returns whether any had records. A leader that fails does
+    /// not exclude the others.
     async fn round(&mut self, printer: &mut Printer, wait: Duration) -> Result<bool> {
         if self.discovery.is_some() && self.refreshed_at.elapsed() >= discovery::INTERVAL {
             self.refresh().await?;
@@ -274,7 +279,8 @@ impl Worker<'_> {
         outcome.map(|()| has_records)
     }
 
-    /// Looks the topics and their leaders up again. Fails if a topic that the user has named is deleted.
+    /// Looks the topics and their leaders up again. Fails if a topic that the user has named is
+    /// deleted.
     async fn refresh(&mut self) -> Result<()> {
         self.refreshed_at = Instant::now();
         let names = &self.options.topics;

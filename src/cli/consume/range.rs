@@ -1,6 +1,7 @@
 //! Decides from which offset to which offset each partition is read.
 //!
-//! The user is told when the range is not what the command line asked for, or holds records that may still be aborted.
+//! The user is told when the range is not what the command line asked for, or holds records that
+//! may still be aborted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -94,7 +95,8 @@ impl Range {
         Ok(cursors)
     }
 
-    /// Returns warnings about the ranges, and fails if the start lies beyond the end of every partition.
+    /// Returns warnings about the ranges, and fails if the start lies beyond the end of every
+    /// partition.
     fn review(self, partitions: &[Bounded]) -> Result<Vec<String>> {
         let names = |is_wanted: &dyn Fn(&Bounded) -> bool| {
             let wanted = partitions.iter().filter(|one| is_wanted(one));

@@ -476,7 +476,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Adapts to created and deleted topics, and returns the metadata to keep. Fails if a topic that the user has named is gone.
+    /// Adapts to created and deleted topics, and returns the metadata to keep. Fails if a topic
+    /// that the user has named is gone.
     fn follow_topics(&mut self, metadata: Metadata) -> Result<Metadata> {
         // For a member, the group decides what to read. Any other reader has only positions that
         // refer to the old topic.

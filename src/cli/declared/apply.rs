@@ -148,7 +148,8 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Prints the plan. A closed pipe must not end these commands with the exit code 0, which would say that the cluster is up to date.
+/// Prints the plan. A closed pipe must not end these commands with the exit code 0, which would say
+/// that the cluster is up to date.
 async fn show(
     client: &mut Client,
     planned: &Plan,
@@ -169,8 +170,8 @@ async fn show(
     })
 }
 
-/// Fails unless `--allow` covers the plan. The error does not suggest that flag for undeclared resources, because in a CI script it
-/// would also permit all later deletions.
+/// Fails unless `--allow` covers the plan. The error does not suggest that flag for undeclared
+/// resources, because in a CI script it would also permit all later deletions.
 fn check_consent(planned: &Plan, declared: &Declared, allowed: &[Risk]) -> Result<()> {
     let is_missing = |risk: &&Risk| !allowed.contains(risk);
     let blocked = planned

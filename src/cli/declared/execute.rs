@@ -1,4 +1,5 @@
-//! Sends the steps of a plan as ordinary admin requests, after the cluster has validated those that it can.
+//! Sends the steps of a plan as ordinary admin requests, after the cluster has validated those that
+//! it can.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Reads the resources of a cluster that the files manage. A part that cannot be read is an error, and never counts as absent.
+//! Reads the resources of a cluster that the files manage. A part that cannot be read is an error,
+//! and never counts as absent.
 
 mod described;
 mod subjects;
@@ -250,7 +251,8 @@ async fn topics(client: &mut Client, files: &Declared, found: &mut Observed) -> 
     Ok(())
 }
 
-/// Returns `None` for a new topic if the brokers' default cannot be read, which needs a permission on the cluster.
+/// Returns `None` for a new topic if the brokers' default cannot be read, which needs a permission
+/// on the cluster.
 async fn size_limit(
     client: &mut Client,
     files: &Declared,

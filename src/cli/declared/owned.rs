@@ -1,4 +1,5 @@
-//! Which resources the files own. An owned resource that they do not declare is to be deleted. Pure.
+//! Which resources the files own. An owned resource that they do not declare is to be deleted.
+//! Pure.
 
 use std::collections::BTreeMap;
 
@@ -83,7 +84,8 @@ impl Owned {
     }
 }
 
-/// The name that a pattern has to cover to own a resource. The brokers' settings have none, because they are owned key by key.
+/// The name that a pattern has to cover to own a resource. The brokers' settings have none, because
+/// they are owned key by key.
 pub(super) fn claim(id: &Id) -> Option<(Section, String)> {
     Some(match id {
         Id::Settings => return None,
@@ -115,7 +117,8 @@ pub(super) fn subject_of(acl: &Acl) -> Option<&str> {
         .filter(|_| schemas::is_about_subjects(acl))
 }
 
-/// Whether a topic belongs to the cluster itself, so that no file can own it. The last two exist only in Apache Kafka.
+/// Whether a topic belongs to the cluster itself, so that no file can own it. The last two exist
+/// only in Apache Kafka.
 pub(super) fn is_internal(topic: &str) -> bool {
     [
         ottla_metadata::GROUP_TOPIC,

@@ -1,4 +1,5 @@
-//! Turns the text of the files into the resources that they declare. Every error names a file and a line. Pure.
+//! Turns the text of the files into the resources that they declare. Every error names a file and a
+//! line. Pure.
 
 mod acls;
 mod groups;

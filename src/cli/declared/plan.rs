@@ -1,6 +1,8 @@
-//! Decides which steps take a cluster to the state of the files, in which order, and which of them need consent. Pure.
+//! Decides which steps take a cluster to the state of the files, in which order, and which of them
+//! need consent. Pure.
 //!
-//! ACLs are added first and removed last, so that no resource is more open in between than before or afterwards.
+//! ACLs are added first and removed last, so that no resource is more open in between than before
+//! or afterwards.
 
 mod access;
 mod queues;
@@ -230,7 +232,8 @@ impl Planner<'_> {
         self.add_if_edited(step);
     }
 
-    /// If a default changes while a topic gets its own value, the topic must not follow the new default in between.
+    /// If a default changes while a topic gets its own value, the topic must not follow the new
+    /// default in between.
     fn pin_inherited_values(&mut self) {
         let files = self.files;
         let cluster = self.cluster;

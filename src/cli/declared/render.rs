@@ -1,4 +1,5 @@
-//! Writes resources as the TOML that a person would write. `parse` reads it back as the same resources. Pure.
+//! Writes resources as the TOML that a person would write. `parse` reads it back as the same
+//! resources. Pure.
 
 use std::collections::BTreeMap;
 

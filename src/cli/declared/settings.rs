@@ -19,7 +19,8 @@ const UNITS: [(&str, i64); 8] = [
     ("KiB", 1 << 10),
 ];
 
-/// The definition of a resource's setting. Apache Kafka and later releases may have settings that this release does not know.
+/// The definition of a resource's setting. Apache Kafka and later releases may have settings that
+/// this release does not know.
 pub(super) fn definition(id: &Id, name: &str) -> Option<ConfigKey> {
     match id {
         Id::Settings => broker_keys::find_given(name),

@@ -30,7 +30,8 @@ pub(super) struct State {
     pub(super) topics: BTreeMap<String, Topic>,
     /// Queues and consumer groups that have settings.
     pub(super) groups: BTreeMap<String, Settings>,
-    /// The topics of the queues that start at the oldest job. Workers may add others, so a plan never removes one.
+    /// The topics of the queues that start at the oldest job. Workers may add others, so a plan
+    /// never removes one.
     pub(super) queue_topics: BTreeMap<String, BTreeSet<String>>,
     pub(super) users: BTreeMap<String, BTreeSet<ScramHash>>,
     pub(super) acls: BTreeSet<Acl>,
@@ -148,7 +149,8 @@ pub(super) struct Declared {
     pub(super) owned: Owned,
     pub(super) state: State,
     pub(super) passwords: BTreeMap<String, Password>,
-    /// The topics that queues name as their `dead-letter-topic`. One that no file declares is created, or made to accept letters.
+    /// The topics that queues name as their `dead-letter-topic`. One that no file declares is
+    /// created, or made to accept letters.
     pub(super) dead_letter_topics: BTreeSet<String>,
     /// The file and the line of each resource. One that `state` lacks is declared as absent.
     pub(super) places: BTreeMap<Id, String>,
@@ -203,10 +205,12 @@ impl std::fmt::Display for ClusterName {
 pub(super) struct Observed {
     pub(super) name: ClusterName,
     pub(super) state: State,
-    /// The values that guarded settings have when they are not set, as far as the cluster reports them.
+    /// The values that guarded settings have when they are not set, as far as the cluster reports
+    /// them.
     pub(super) inherited: BTreeMap<Id, Settings>,
     pub(super) restorable_topics: BTreeSet<String>,
-    /// The `max.message.bytes` that each topic of a queue has or will inherit. Read only if a dead-letter topic is missing.
+    /// The `max.message.bytes` that each topic of a queue has or will inherit. Read only if a
+    /// dead-letter topic is missing.
     pub(super) job_size_limits: BTreeMap<String, String>,
     /// The prefix that the brokers require in a dead-letter topic's name, if known.
     pub(super) dead_letter_prefix: Option<String>,

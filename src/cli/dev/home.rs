@@ -39,7 +39,8 @@ impl Home {
         &self.path
     }
 
-    /// The `--peers` of `count` nodes: the ports of an earlier start, and free ones for nodes that are new.
+    /// The `--peers` of `count` nodes: the ports of an earlier start, and free ones for nodes that
+    /// are new.
     pub(super) fn peers(&self, count: u16) -> Result<String> {
         let file = self.path.join(PORTS);
         let text = match fs::read_to_string(&file) {

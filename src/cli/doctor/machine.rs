@@ -1,4 +1,5 @@
-//! Judges what a broker reports about its machine: clock, names, disks, limits, certificates and settings.
+//! Judges what a broker reports about its machine: clock, names, disks, limits, certificates and
+//! settings.
 
 use ottla_telemetry::facts::{
     Disk, Machine, Unresolved, descriptor_problem, space_problem, temporary_data_warning,
@@ -28,7 +29,8 @@ impl Reading {
     }
 }
 
-/// Only the part of a difference that the round trip cannot explain counts, so a slow answer is never taken for a wrong clock.
+/// Only the part of a difference that the round trip cannot explain counts, so a slow answer is
+/// never taken for a wrong clock.
 pub(super) fn clock(reading: Reading, notes: &mut Notes) {
     let ahead = reading.broker_time.saturating_sub(reading.received_at);
     let behind = reading.sent_at.saturating_sub(reading.broker_time);

@@ -1,4 +1,5 @@
-//! Judges whether the topics survive the loss of a broker: replication factors, `min.insync.replicas` and racks.
+//! Judges whether the topics survive the loss of a broker: replication factors,
+//! `min.insync.replicas` and racks.
 
 use std::collections::BTreeSet;
 
@@ -45,7 +46,8 @@ pub(super) fn factors(metadata: &Metadata, brokers: usize, notes: &mut Notes) {
     find(notes, &problem, &internal, &cure);
 }
 
-/// Internal topics are left out: their default minimum is meant for three replicas, and is capped in a smaller cluster.
+/// Internal topics are left out: their default minimum is meant for three replicas, and is capped
+/// in a smaller cluster.
 pub(super) fn minimums<'a>(
     metadata: &Metadata,
     minimums: impl Iterator<Item = (&'a str, usize)>,

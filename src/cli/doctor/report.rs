@@ -1,4 +1,5 @@
-//! The verdicts of `ottla doctor`. A check has passed only if it found nothing and no part of it was skipped.
+//! The verdicts of `ottla doctor`. A check has passed only if it found nothing and no part of it
+//! was skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -139,7 +140,8 @@ impl Notes {
         self.problems = listing.problems;
     }
 
-    /// Notes a problem that follows from the broker's facts, unless the broker lists such problems itself.
+    /// Notes a problem that follows from the broker's facts, unless the broker lists such problems
+    /// itself.
     pub(super) fn derive(&mut self, problem: Option<Problem>) {
         if let Some(problem) = problem.filter(|_| !self.has_listed) {
             self.find(Check::of(&problem), problem.message, problem.cure);

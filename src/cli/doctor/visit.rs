@@ -1,4 +1,5 @@
-//! Connects to one broker at the address that it advertises, as a client would, and asks it about itself.
+//! Connects to one broker at the address that it advertises, as a client would, and asks it about
+//! itself.
 
 use std::str::FromStr;
 use std::time::Duration;

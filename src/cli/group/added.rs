@@ -24,7 +24,8 @@ use crate::{coordinators, say};
 /// The coordinator's broker may hear of the new partitions a moment later than this command.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The names of groups, by topic. Those with members come first, because their consumers are about to look for an offset.
+/// The names of groups, by topic. Those with members come first, because their consumers are about
+/// to look for an offset.
 pub(crate) type Readers = BTreeMap<String, Vec<String>>;
 
 struct Found {
@@ -34,7 +35,8 @@ struct Found {
     committed_topics: Option<BTreeSet<String>>,
 }
 
-/// The groups that have offsets in each of the topics, or members that subscribe to it. Warns of groups that it cannot check.
+/// The groups that have offsets in each of the topics, or members that subscribe to it. Warns of
+/// groups that it cannot check.
 pub(crate) async fn readers(client: &mut Client, topics: &[String]) -> Result<Readers> {
     let listing = coordinators::list(client, GROUP_TOPIC, of_broker).await?;
     let mut groups = listing.entries;
@@ -101,7 +103,8 @@ async fn topics_of(
     Ok(topics)
 }
 
-/// Commits offset 0 in the added partitions. Kafka and earlier releases refuse that while the group has members.
+/// Commits offset 0 in the added partitions. Kafka and earlier releases refuse that while the group
+/// has members.
 pub(crate) async fn start(
     client: &mut Client,
     group: &str,

@@ -1,4 +1,5 @@
-//! `ottla group config`: the settings of one group. They are independent of the group, so they can be set before it exists.
+//! `ottla group config`: the settings of one group. They are independent of the group, so they can
+//! be set before it exists.
 
 use std::io::{self, Write};
 
@@ -125,7 +126,8 @@ pub(super) async fn run(command: Command) -> Result<()> {
     )
 }
 
-/// Refuses an unknown key, and points out a key that is not set, because the name of the group may be misspelt.
+/// Refuses an unknown key, and points out a key that is not set, because the name of the group may
+/// be misspelt.
 async fn review_removals(client: &mut Client, group: &str, keys: &[String]) -> Result<()> {
     // A user may be allowed to change settings without being allowed to read them.
     let current = configs::entries(client, Kind::Group, group)
@@ -145,7 +147,8 @@ async fn review_removals(client: &mut Client, group: &str, keys: &[String]) -> R
     Ok(())
 }
 
-/// Points out new values that have no effect yet. The change has been made, so a failed lookup is not an error.
+/// Points out new values that have no effect yet. The change has been made, so a failed lookup is
+/// not an error.
 async fn advise(client: &mut Client, group: &str, settings: &[NewValue<'_>]) {
     let value_of = |key: &str| {
         settings

@@ -25,7 +25,8 @@ pub(crate) struct Options {
     groups: Vec<String>,
     #[command(flatten)]
     sections: Sections,
-    /// Refresh every second until Ctrl-C; without a terminal, print the tables (or a JSON object) after each change
+    /// Refresh every second until Ctrl-C; without a terminal, print the tables (or a JSON object)
+    /// after each change
     #[arg(short, long)]
     watch: bool,
     #[command(flatten)]
@@ -36,7 +37,8 @@ pub(crate) struct Options {
 #[derive(Clone, Copy, Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "a flag each")]
 pub(super) struct Sections {
-    /// Show offsets and lag per partition, and the counts of waiting, lent and failed records of a share group (default)
+    /// Show offsets and lag per partition, and the counts of waiting, lent and failed records of a
+    /// share group (default)
     #[arg(long)]
     pub(super) offsets: bool,
     /// Show the members
@@ -165,7 +167,8 @@ impl GroupDescription {
         warnings
     }
 
-    /// The topics that the members of a share group wait for. Their clients do not report a topic that is missing.
+    /// The topics that the members of a share group wait for. Their clients do not report a topic
+    /// that is missing.
     fn unassigned_topics(&self) -> BTreeSet<&String> {
         let members = self.group.members.iter().filter(|_| self.group.is_share());
         let topics = members.flat_map(|member| &member.subscribed_topics);

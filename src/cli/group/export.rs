@@ -1,4 +1,5 @@
-//! `ottla group export-offsets`: a group's committed offsets, in the CSV format of `kafka-consumer-groups.sh --export`.
+//! `ottla group export-offsets`: a group's committed offsets, in the CSV format of
+//! `kafka-consumer-groups.sh --export`.
 
 use std::io::{self, Write};
 

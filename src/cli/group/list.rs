@@ -38,7 +38,8 @@ pub(crate) struct Options {
     /// Only groups of these types, such as consumer, classic or share
     #[arg(long = "type", value_name = "TYPE,...", value_delimiter = ',', value_parser = group_type)]
     types: Vec<&'static str>,
-    /// Include the groups named QUEUE.redrive, which only record the dead letters that were sent back
+    /// Include the groups named QUEUE.redrive, which only record the dead letters that were sent
+    /// back
     #[arg(long)]
     internal: bool,
     #[command(flatten)]
@@ -158,7 +159,8 @@ pub(crate) async fn queues(client: &mut Client) -> Result<Listing<String>> {
     })
 }
 
-/// The groups and queues that have a position in each topic, or a member that reads it. Fails if a coordinator does not answer.
+/// The groups and queues that have a position in each topic, or a member that reads it. Fails if a
+/// coordinator does not answer.
 pub(crate) async fn readers_by_topic(
     client: &mut Client,
 ) -> Result<BTreeMap<String, BTreeSet<String>>> {

@@ -1,7 +1,9 @@
 //! Reads a file of offsets, however an editor or a spreadsheet has saved it.
 //!
-//! - Without a header, the columns are those of Kafka's tool: `topic,partition,offset`, with or without a group in front.
-//! - A line that may hold an offset is never skipped, and a number that can be read in two ways is refused.
+//! - Without a header, the columns are those of Kafka's tool: `topic,partition,offset`, with or
+//!   without a group in front.
+//! - A line that may hold an offset is never skipped, and a number that can be read in two ways is
+//!   refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +42,8 @@ struct Columns {
     count: usize,
 }
 
-/// The offsets that are meant for `group`: its own if the file has several groups, and otherwise all.
+/// The offsets that are meant for `group`: its own if the file has several groups, and otherwise
+/// all.
 pub(super) fn parse(bytes: &[u8], group: &str) -> Result<OffsetsFile> {
     // A byte-order mark selects UTF-16, which PowerShell writes.
     let (text, _, _) = encoding_rs::UTF_8.decode(bytes);
@@ -150,7 +153,8 @@ fn is_title(fields: &[String]) -> bool {
     !fields.iter().any(|field| whole_number(field).is_some())
 }
 
-/// Splits a line at the separator that yields the most fields, or else at blanks. Empty fields at the end are dropped.
+/// Splits a line at the separator that yields the most fields, or else at blanks. Empty fields at
+/// the end are dropped.
 fn fields(line: &str) -> Vec<String> {
     let splits = SEPARATORS.map(|separator| split(line, |c| c == separator));
     let mut fields = splits.into_iter().max_by_key(Vec::len).unwrap_or_default();
@@ -237,7 +241,8 @@ impl Columns {
         }
     }
 
-    /// The columns of a file without a header, from its first row. Empty columns may stand to the left of the table.
+    /// The columns of a file without a header, from its first row. Empty columns may stand to the
+    /// left of the table.
     fn of_row(fields: &[String]) -> Option<Self> {
         let count = fields.len();
         let first = fields.iter().position(|field| !field.is_empty())?;

@@ -62,10 +62,12 @@ pub(crate) struct Options {
     /// Read the letters from this topic instead of the group's current dead-letter topic
     #[arg(long, value_name = "TOPIC")]
     from: Option<String>,
-    /// Write the records to this topic instead of their own, for example because other groups must not see them again
+    /// Write the records to this topic instead of their own, for example because other groups must
+    /// not see them again
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
-    /// For a letter without a copy, send the record at its offset even if that record is newer than the letter
+    /// For a letter without a copy, send the record at its offset even if that record is newer than
+    /// the letter
     #[arg(long)]
     ignore_timestamps: bool,
     #[command(flatten)]
@@ -340,7 +342,8 @@ impl Redrive<'_> {
 
     /// Returns the complete record of a letter, or `None` if that record is lost.
     async fn restore(&mut self, letter: Letter) -> Result<Option<Record>> {
-        // Kafka and older releases copy no headers, so a copy without any is compared with its original too.
+        // Kafka and older releases copy no headers, so a copy without any is compared with its
+        // original too.
         if letter.has_copy && !letter.record.headers.is_empty() {
             return Ok(Some(letter.record));
         }

@@ -1,4 +1,5 @@
-//! The progress of a share group, and the requests that change it. Its start offsets take the place of committed offsets.
+//! The progress of a share group, and the requests that change it. Its start offsets take the place
+//! of committed offsets.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,8 @@ use super::inspect::inspect;
 pub(super) const TYPE: &str = "share";
 pub(crate) const BOOKMARK_SUFFIX: &str = ".redrive";
 
-/// The records of a share group by state. A count is null if it is unknown, as all of them are with Apache Kafka.
+/// The records of a share group by state. A count is null if it is unknown, as all of them are with
+/// Apache Kafka.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct Counts {
     pub(crate) waiting: Option<i64>,
@@ -45,13 +47,15 @@ pub(crate) struct Counts {
 
 #[derive(Debug)]
 pub(crate) struct SharePartition {
-    /// The oldest record that is not finished. `None` if the group has not started to read the partition.
+    /// The oldest record that is not finished. `None` if the group has not started to read the
+    /// partition.
     pub(crate) start_offset: Option<i64>,
     /// The records that are waiting or lent.
     pub(crate) lag: Option<i64>,
     pub(crate) counts: Counts,
     pub(crate) error: ErrorCode,
-    /// Why records stay unfinished: the leader cannot write their dead letters, or cannot download them.
+    /// Why records stay unfinished: the leader cannot write their dead letters, or cannot download
+    /// them.
     pub(crate) problem: Option<String>,
 }
 

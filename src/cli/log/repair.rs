@@ -1,6 +1,7 @@
 //! `ottla log repair`: shows what damaged replicas lack, and skips the offsets that are lost.
 //!
-//! The brokers repair replicas by themselves. Skipping is the only step that needs an operator, because it cannot be undone.
+//! The brokers repair replicas by themselves. Skipping is the only step that needs an operator,
+//! because it cannot be undone.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};

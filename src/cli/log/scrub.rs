@@ -1,4 +1,5 @@
-//! `ottla log verify` without a directory: starts a scrub on running brokers, and can wait for its result.
+//! `ottla log verify` without a directory: starts a scrub on running brokers, and can wait for its
+//! result.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -31,8 +32,9 @@ pub(super) struct Request {
     /// Scrub only the replicas on this broker
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
-    /// Wait until the scrub has finished, however long it takes, and print what it found; the exit code is 1 if it found damage, even if
-    /// that is repaired by now, or if a broker was down or could not read a log
+    /// Wait until the scrub has finished, however long it takes, and print what it found; the exit
+    /// code is 1 if it found damage, even if that is repaired by now, or if a broker was down or
+    /// could not read a log
     #[arg(short, long)]
     wait: bool,
 }
@@ -142,7 +144,8 @@ async fn plan(
     Ok(holders)
 }
 
-/// Starts a scrub. With `patience`, waits for its result, and tolerates a broker that does not answer for that long.
+/// Starts a scrub. With `patience`, waits for its result, and tolerates a broker that does not
+/// answer for that long.
 async fn scrub(
     link: Option<Arc<Link>>,
     broker: i32,

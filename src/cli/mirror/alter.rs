@@ -18,12 +18,14 @@ const CHANGES: [&str; 3] = ["source", "Choices", "Undo"];
     after_help = "Options that you leave out keep their values. A list replaces the previous list; --topic and --pattern count as one list."
 )]
 pub(crate) struct Options {
-    /// New addresses of the same source cluster; give --source-config again if the mirror has credentials
+    /// New addresses of the same source cluster; give --source-config again if the mirror has
+    /// credentials
     #[arg(long, value_name = "HOST:PORT,...", value_parser = addresses)]
     source: Option<Addresses>,
     #[command(flatten)]
     choices: Choices,
-    /// Turn a mirror of a whole ottla cluster into a standby; whatever only this cluster has is removed
+    /// Turn a mirror of a whole ottla cluster into a standby; whatever only this cluster has is
+    /// removed
     #[arg(long, conflicts_with_all = CHANGES)]
     standby: bool,
     /// Show what --standby would remove, without changing anything

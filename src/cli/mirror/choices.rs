@@ -38,13 +38,16 @@ pub(super) struct Choices {
     /// The bytes per second that each broker may fetch from the source, such as 50MiB
     #[arg(long, value_name = "RATE", value_parser = value::rate)]
     throttle: Option<u64>,
-    /// The replication factor of the topics that the mirror creates, instead of this cluster's default
+    /// The replication factor of the topics that the mirror creates, instead of this cluster's
+    /// default
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// How often topics, settings, offsets, ACLs and quotas are compared, from 1s to 1h (initially 10s)
+    /// How often topics, settings, offsets, ACLs and quotas are compared, from 1s to 1h (initially
+    /// 10s)
     #[arg(long, value_name = "TIME", value_parser = interval_ms)]
     sync_interval: Option<u64>,
-    /// Keep copying a compacted topic even if the source may have removed tombstones that were not copied
+    /// Keep copying a compacted topic even if the source may have removed tombstones that were not
+    /// copied
     #[arg(long)]
     allow_missed_deletes: bool,
 }

@@ -19,7 +19,8 @@ pub(crate) struct Options {
     source: Addresses,
     #[command(flatten)]
     choices: Choices,
-    /// Make this cluster an exact, read-only copy of a whole ottla cluster; whatever only this cluster has is removed
+    /// Make this cluster an exact, read-only copy of a whole ottla cluster; whatever only this
+    /// cluster has is removed
     #[arg(long, conflicts_with_all = ["topics", "patterns", "exclude", "groups", "no_groups", "no_acls", "no_quotas"])]
     standby: bool,
     /// Create the mirror and its topics, but copy no records until it is resumed
@@ -28,7 +29,8 @@ pub(crate) struct Options {
     /// Check the source and show what would be mirrored, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Follow a former mirror of this cluster: the topics that it has promoted become read-only here, and records that it never received are set aside
+    /// Follow a former mirror of this cluster: the topics that it has promoted become read-only
+    /// here, and records that it never received are set aside
     #[arg(long)]
     reverse: bool,
     /// Do not ask for confirmation of --reverse or --standby

@@ -72,7 +72,8 @@ pub(crate) fn unpromoted(mirror: &MirrorStatus) -> Vec<String> {
     topics.map(|topic| topic.name.clone()).collect()
 }
 
-/// The controller decides on each topic alone, so it would delete the others and leave the mirror incomplete.
+/// The controller decides on each topic alone, so it would delete the others and leave the mirror
+/// incomplete.
 async fn check_unprotected(client: &mut Client, mirror: &MirrorStatus) -> Result<()> {
     // The protection of a standby's copy takes effect only with the promotion.
     if mirror.standby {

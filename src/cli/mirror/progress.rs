@@ -7,7 +7,8 @@ use serde::Serialize;
 use super::counted;
 use crate::output::optional;
 
-/// A paused or stopped partition asks for the source's end every two seconds. An older answer means that the source is unreachable.
+/// A paused or stopped partition asks for the source's end every two seconds. An older answer means
+/// that the source is unreachable.
 const CONFIRMED_WITHIN_MS: u64 = 10_000;
 
 /// The lag of a set of partitions, ignoring promoted ones. It is unknown if the lag of any of them

@@ -24,7 +24,8 @@ pub(crate) struct Options {
         conflicts_with = "topics"
     )]
     except: Vec<String>,
-    /// Do not contact the source: give up the records that were not copied, and abort open transactions
+    /// Do not contact the source: give up the records that were not copied, and abort open
+    /// transactions
     #[arg(long)]
     force: bool,
     /// Run the checks and show the result, without changing anything

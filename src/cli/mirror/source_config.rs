@@ -1,4 +1,5 @@
-//! Reads `--source-config`. Variables such as `OTTLA_PASSWORD` belong to the local cluster, and never apply to the source.
+//! Reads `--source-config`. Variables such as `OTTLA_PASSWORD` belong to the local cluster, and
+//! never apply to the source.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -113,7 +113,8 @@ fn missing_topic(options: &Options, mirrors: &[MirrorStatus]) -> Option<String> 
     Some(format!("topic {name} is not among the mirrored topics"))
 }
 
-/// Refreshes `mirrors` until they have caught up or a partition has stopped. Returns any other reason for giving up.
+/// Refreshes `mirrors` until they have caught up or a partition has stopped. Returns any other
+/// reason for giving up.
 async fn wait(
     client: &mut Client,
     options: &Options,
@@ -311,7 +312,8 @@ fn partition_table(topics: &[TopicStatus]) -> Table {
     table
 }
 
-/// Partitions with the same reason share a line, so that an unreachable source does not print thousands.
+/// Partitions with the same reason share a line, so that an unreachable source does not print
+/// thousands.
 fn write_reasons(out: &mut dyn Write, mirror: &MirrorStatus) -> io::Result<()> {
     let mut reasons: BTreeMap<(PartitionState, &String), Vec<String>> = BTreeMap::new();
     for topic in &mirror.topics {

@@ -1,6 +1,7 @@
 //! `ottla mirror switch`: a planned promotion here, and a reversal at the source.
 //!
-//! The command keeps no state. It derives the remaining steps from the two clusters, so it can be repeated after any interruption.
+//! The command keeps no state. It derives the remaining steps from the two clusters, so it can be
+//! repeated after any interruption.
 
 mod ordinary;
 mod pair;
@@ -37,16 +38,20 @@ const UNCHANGED: &str = "nothing was changed";
         repeat the command after an interruption. After `ottla mirror promote --force`, it only makes the returned source follow."
 )]
 pub(crate) struct Options {
-    /// A Kafka client properties file with which this command logs in at the source; it may also set bootstrap.servers
+    /// A Kafka client properties file with which this command logs in at the source; it may also
+    /// set bootstrap.servers
     #[arg(long, value_name = "FILE")]
     source_admin_config: Option<PathBuf>,
-    /// The name of the mirror that the source gets [default: that of its earlier mirror of this cluster, or NAME]
+    /// The name of the mirror that the source gets
+    /// [default: that of its earlier mirror of this cluster, or NAME]
     #[arg(long, value_name = "NAME")]
     reverse_name: Option<String>,
-    /// This cluster's brokers, as the source's brokers reach them [default: as in the earlier mirror, or the advertised addresses]
+    /// This cluster's brokers, as the source's brokers reach them
+    /// [default: as in the earlier mirror, or the advertised addresses]
     #[arg(long, value_name = "HOST:PORT,...", value_parser = addresses)]
     address: Option<Addresses>,
-    /// A Kafka client properties file with which the new mirror logs in at this cluster [default: as in the earlier mirror]
+    /// A Kafka client properties file with which the new mirror logs in at this cluster
+    /// [default: as in the earlier mirror]
     #[arg(long, value_name = "FILE")]
     source_config: Option<PathBuf>,
     /// Run the checks and show the result, without changing anything

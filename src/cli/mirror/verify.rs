@@ -181,7 +181,8 @@ impl Verification<'_> {
     }
 }
 
-/// The offset of each key's last value, if only one cluster has it. Each cluster compacts at its own pace.
+/// The offset of each key's last value, if only one cluster has it. Each cluster compacts at its
+/// own pace.
 #[derive(Default)]
 struct Unmatched(BTreeMap<(u64, Holder), i64>);
 

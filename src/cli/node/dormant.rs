@@ -1,4 +1,5 @@
-//! Finds the settings of features that are turned off. Templates often carry such settings, so only `ottla node config` mentions them.
+//! Finds the settings of features that are turned off. Templates often carry such settings, so only
+//! `ottla node config` mentions them.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +26,8 @@ pub(super) fn reason(config: &NodeConfig, name: &str) -> Option<&'static str> {
     let listeners = security.listeners.iter().chain([&security.quorum]);
     let mut listeners = listeners.filter(|it| applies_to(&it.name));
     match key {
-        // These are the switches themselves, or apply to the object store and to the nodes' own logins too.
+        // These are the switches themselves, or apply to the object store and to the nodes' own
+        // logins too.
         "backup.enable"
         | "remote.log.storage.system.enable"
         | "remote.storage.url"

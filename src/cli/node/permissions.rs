@@ -1,4 +1,5 @@
-//! Explains why a node may not use its data directory. In a container, neither the user nor the volume's owner is obvious.
+//! Explains why a node may not use its data directory. In a container, neither the user nor the
+//! volume's owner is obvious.
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -7,7 +8,8 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::{getegid, geteuid};
 
-/// Adds the node's user and the directory's owner to an error that says that access to one of `dirs` was denied.
+/// Adds the node's user and the directory's owner to an error that says that access to one of
+/// `dirs` was denied.
 pub(super) fn explain(error: anyhow::Error, dirs: &[PathBuf]) -> anyhow::Error {
     let message = crate::message(&error);
     if !message.contains(&Errno::ACCESS.to_string()) {

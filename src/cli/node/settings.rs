@@ -1,4 +1,5 @@
-//! `ottla node config`: the settings that a node would start with, and where each comes from. Nothing is started.
+//! `ottla node config`: the settings that a node would start with, and where each comes from.
+//! Nothing is started.
 
 use std::io::{self, Write};
 
@@ -23,7 +24,8 @@ pub(crate) struct Options {
 #[derive(Debug, Serialize)]
 struct Settings {
     settings: Vec<Setting>,
-    /// What the node would log about its configuration, and which settings belong to features that are off.
+    /// What the node would log about its configuration, and which settings belong to features that
+    /// are off.
     notes: Vec<String>,
 }
 

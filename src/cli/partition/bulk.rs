@@ -1,6 +1,8 @@
-//! `ottla partition elect --preferred` and `--unclean`: elections of many partitions, in which the controller chooses the leaders.
+//! `ottla partition elect --preferred` and `--unclean`: elections of many partitions, in which the
+//! controller chooses the leaders.
 //!
-//! The request names only the partitions that the command has found, so a confirmation never covers one that failed later.
+//! The request names only the partitions that the command has found, so a confirmation never covers
+//! one that failed later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};

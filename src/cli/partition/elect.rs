@@ -1,7 +1,9 @@
-//! `ottla partition elect`: shows the replicas of partitions that need a decision, and elects the one that the operator chooses.
+//! `ottla partition elect`: shows the replicas of partitions that need a decision, and elects the
+//! one that the operator chooses.
 //!
-//! The request names the leader epoch in which the replicas were compared. If the controller has elected a leader in the
-//! meantime, it refuses the request, so a confirmation never applies to a situation that the operator has not seen.
+//! The request names the leader epoch in which the replicas were compared. If the controller has
+//! elected a leader in the meantime, it refuses the request, so a confirmation never applies to a
+//! situation that the operator has not seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -29,14 +31,15 @@ pub(crate) struct Options {
     /// Only this partition of the topic, which is shown even if it has a leader
     #[arg(short, long, value_name = "N", requires = "topic", value_parser = clap::value_parser!(i32).range(0..))]
     pub(super) partition: Option<i32>,
-    /// Make the replica on this broker the leader; the other replicas discard the records that it lacks; without --partition, this applies
-    /// to every listed partition of the topic
+    /// Make the replica on this broker the leader; the other replicas discard the records that it
+    /// lacks; without --partition, this applies to every listed partition of the topic
     #[arg(long, value_name = "BROKER", group = "choice", requires = "topic", value_parser = clap::value_parser!(i32).range(0..))]
     replica: Option<i32>,
     /// Return each partition to its preferred (first) replica, if that replica is in sync
     #[arg(long, group = "choice")]
     preferred: bool,
-    /// Elect the most complete running replica of each partition that has no leader; this can lose records
+    /// Elect the most complete running replica of each partition that has no leader; this can lose
+    /// records
     #[arg(long, group = "choice")]
     unclean: bool,
     /// Do not ask for confirmation
@@ -228,7 +231,8 @@ impl Election {
         format!("{}-{}", printable(&self.topic), self.partition)
     }
 
-    /// Whether the partition needs a decision. Forcing a leader on any other partition could only lose records.
+    /// Whether the partition needs a decision. Forcing a leader on any other partition could only
+    /// lose records.
     fn is_open(&self) -> bool {
         self.leader.is_none() || self.replicas.iter().any(|one| one.state == State::Conflict)
     }

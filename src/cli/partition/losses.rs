@@ -1,4 +1,5 @@
-//! Compares the replicas of a partition: which one is the most complete, and what the election of one would lose.
+//! Compares the replicas of a partition: which one is the most complete, and what the election of
+//! one would lose.
 
 use ottla_metadata::epochs::Era;
 use ottla_metadata::ranking::{self, Candidate};
@@ -33,7 +34,8 @@ fn candidate(log: &ReplicaLog) -> Option<Candidate<'_>> {
     ))
 }
 
-/// Returns the offset up to which two logs are equal, if the epochs that their brokers have listed show it.
+/// Returns the offset up to which two logs are equal, if the epochs that their brokers have listed
+/// show it.
 fn common_end(one: &ReplicaLog, other: &ReplicaLog) -> Option<i64> {
     let shorter = Offset::from_wire(one.log_end_offset.min(other.log_end_offset)?)?;
     let starts = one.epochs.iter().chain(&other.epochs).map(|it| it.start);
@@ -62,7 +64,8 @@ pub(super) fn of_election(
         ));
         return losses;
     }
-    // A replica on a replaced disk looks intact, and no other replica may be left to show what the partition held.
+    // A replica on a replaced disk looks intact, and no other replica may be left to show what the
+    // partition held.
     if chosen.log_end_offset == Some(0) {
         losses.push(format!(
             "the log on broker {id} is empty, so the partition starts again at offset 0 without any record that it had"
@@ -90,7 +93,8 @@ fn discarded(chosen: &ReplicaLog, other: &ReplicaLog, leader: Option<i32>) -> Op
             other.state.word()
         ));
     };
-    // A conflict names the offset from which a replica differs from the leader, and so from those that follow the leader.
+    // A conflict names the offset from which a replica differs from the leader, and so from those
+    // that follow the leader.
     let fork = match (chosen.conflict_offset, other.conflict_offset) {
         (Some(fork), None) => Some(fork),
         (None, Some(fork)) if leader.is_some() => Some(fork.min(chosen_end)),
@@ -153,7 +157,8 @@ mod tests {
         }
     }
 
-    /// Broker 2 led for one record that was never committed. A later leader committed broker 1's records without appending any.
+    /// Broker 2 led for one record that was never committed. A later leader committed broker 1's
+    /// records without appending any.
     #[test]
     fn an_abandoned_epoch_ranks_last_and_the_losses_begin_at_the_fork() {
         let member = ReplicaLog {

@@ -1,7 +1,8 @@
 //! Decides whether the input is text or JSON records, and turns its lines into entries (pure).
 //!
-//! `--json` selects the format of the summary too, so with it the input may be either, and its first value decides. Whenever a line
-//! contradicts that decision, the decoder fails or warns, and names the line.
+//! `--json` selects the format of the summary too, so with it the input may be either, and its
+//! first value decides. Whenever a line contradicts that decision, the decoder fails or warns, and
+//! names the line.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ const CHOICE: &str =
     "add `--input json` to read records, or `--input text` to send each line unchanged";
 /// The format is decided after this much input, even if all of it was blank lines and comments.
 const HELD_BYTES_MAX: usize = 128 << 20;
-/// As milliseconds, these numbers are in the first days of 1970. They are more likely dates such as 20261225.
+/// As milliseconds, these numbers are in the first days of 1970. They are more likely dates such
+/// as 20261225.
 const LIKELY_DATES: std::ops::Range<i64> = 19_700_101..30_000_000;
 /// The same for a date with a time to the minute or the second. As milliseconds, these would be in
 /// 1976 or after 2600.
@@ -155,7 +157,8 @@ impl Decoder {
         std::mem::take(&mut self.framer).finish()
     }
 
-    /// Chooses the format by the first object, and decodes the held lines. `is_json` says whether these have been JSON so far.
+    /// Chooses the format by the first object, and decodes the held lines. `is_json` says whether
+    /// these have been JSON so far.
     fn decide(&mut self, first: Option<&Frame>, is_json: bool) -> Result<()> {
         debug_assert!(self.format.is_none());
         let held = std::mem::take(&mut self.held);
@@ -307,7 +310,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// Applies the schemas. Without one, a decoded key or value must come with its stored bytes, and those are sent.
+    /// Applies the schemas. Without one, a decoded key or value must come with its stored bytes,
+    /// and those are sent.
     fn encoded(&mut self, given: Given, fields: &Fields<'_>, line: usize) -> Result<Given> {
         let has_schema = self
             .decoding

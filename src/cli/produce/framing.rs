@@ -10,7 +10,8 @@ use anyhow::{Result, bail};
 const GAPS: [&str; 11] = [
     " ", "\t", "\r", "\n", ",", "\x1e", "\x1a", "\u{feff}", "\u{85}", "\u{2028}", "\u{2029}",
 ];
-/// Outside of an object, the rest of a line is skipped after the start of a comment or a code fence of Markdown.
+/// Outside of an object, the rest of a line is skipped after the start of a comment or a code fence
+/// of Markdown.
 const REMARKS: [&str; 3] = ["//", "# ", "```"];
 /// An object that spans lines is held in memory until it ends.
 const OPEN_MIB_MAX: usize = 64;
@@ -58,7 +59,8 @@ impl Framer {
         self.object.is_some() || self.array.is_some()
     }
 
-    /// Adds the objects that end in `text` to `frames`. A carriage return in `text` ends a line too.
+    /// Adds the objects that end in `text` to `frames`. A carriage return in `text` ends a line
+    /// too.
     pub(super) fn feed(&mut self, text: &[u8], frames: &mut Vec<Frame>) -> Result<()> {
         let mut lines = text.split(|byte| *byte == b'\r');
         lines.try_for_each(|line| self.feed_line(line, frames))
@@ -172,7 +174,8 @@ impl Open {
             }
             match byte {
                 b'"' => self.is_in_string = true,
-                // Without this check, a line that lacks its last brace would swallow the rest of the input.
+                // Without this check, a line that lacks its last brace would swallow the rest of
+                // the input.
                 b'{' if !matches!(self.last, b':' | b',' | b'[') => bail!(
                     "line {}: the object that starts here lacks a `}}` or a comma before the next `{{`",
                     self.frame.line

@@ -1,8 +1,10 @@
 //! Turns a JSON object into a record (pure).
 //!
-//! - It reads what `ottla consume --json`, `kcat -J` and `rpk topic consume` print, and objects that people write by hand.
+//! - It reads what `ottla consume --json`, `kcat -J` and `rpk topic consume` print, and objects
+//!   that people write by hand.
 //! - A record loses nothing: binary keys, values and headers, nulls and the timestamp are kept.
-//! - A value that is missing is an error and not a tombstone, because a misspelt name would otherwise delete a key.
+//! - A value that is missing is an error and not a tombstone, because a misspelt name would
+//!   otherwise delete a key.
 
 use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
@@ -66,7 +68,8 @@ pub(super) enum Likeness {
     Data,
 }
 
-/// The fields of an object. The case of their names does not matter, since PowerShell capitalises them.
+/// The fields of an object. The case of their names does not matter, since PowerShell capitalises
+/// them.
 pub(super) struct Fields<'a>(Vec<(String, Raw<'a>)>);
 
 impl<'a> Fields<'a> {
@@ -79,7 +82,8 @@ impl<'a> Fields<'a> {
         let has_key = self.has(&KEY);
         let has_value = self.has(&VALUE);
         let is_known = self.unknown().next().is_none();
-        // `{"value":21.5}` and `{"timestamp":..., "value":"open"}` are more likely measurements than records without a key.
+        // `{"value":21.5}` and `{"timestamp":..., "value":"open"}` are more likely measurements
+        // than records without a key.
         let mut values = self.named(&["value", "value_base64"]);
         let has_text =
             values.any(|(_, raw)| raw.is_string()) && !self.has(&["topic", "timestamp", "ts"]);
@@ -222,7 +226,8 @@ impl<'a> Fields<'a> {
             return members.map(header).collect();
         }
         let elements: Vec<_> = raw.elements().context(HEADER_FORMS)?.collect();
-        // kcat prints names and values in turn. In a list that a person wrote, two strings may as well be two headers.
+        // kcat prints names and values in turn. In a list that a person wrote, two strings may as
+        // well be two headers.
         if let (pairs, []) = elements.as_chunks::<2>()
             && self.is_consumed()
             && pairs.iter().all(|[name, _]| name.is_string())

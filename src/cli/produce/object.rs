@@ -1,6 +1,7 @@
 //! Splits a JSON object or array into its members, without rewriting them (pure).
 //!
-//! A value that is sent as JSON must keep its text: `serde_json::Value` would round long numbers and drop a repeated name.
+//! A value that is sent as JSON must keep its text: `serde_json::Value` would round long numbers
+//! and drop a repeated name.
 
 use anyhow::{Result, anyhow, bail};
 use serde::de::IgnoredAny;
@@ -64,7 +65,8 @@ impl<'a> Raw<'a> {
         self.0.strip_prefix('[').map(split)
     }
 
-    /// The content of a string, or the JSON text of any other value without the white space between its tokens.
+    /// The content of a string, or the JSON text of any other value without the white space between
+    /// its tokens.
     pub(super) fn text(self) -> Result<String> {
         if self.is_string() {
             return serde_json::from_str(self.0)
@@ -80,7 +82,8 @@ impl<'a> Raw<'a> {
         Ok(kept.collect())
     }
 
-    /// The JSON text without white space, and without the escapes that its strings do not need. Numbers keep their digits.
+    /// The JSON text without white space, and without the escapes that its strings do not need.
+    /// Numbers keep their digits.
     pub fn compact(self) -> String {
         let mut compact = String::with_capacity(self.0.len());
         let mut rest = self.0;
@@ -100,7 +103,8 @@ impl<'a> Raw<'a> {
     }
 }
 
-/// The values that precede the closing bracket in valid JSON. The names of an object count as values.
+/// The values that precede the closing bracket in valid JSON. The names of an object count as
+/// values.
 fn split(mut rest: &str) -> impl Iterator<Item = Raw<'_>> {
     std::iter::from_fn(move || {
         rest = rest.trim_start_matches([' ', '\t', '\r', '\n', ',', ':']);

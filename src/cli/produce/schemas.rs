@@ -104,7 +104,8 @@ pub(crate) struct Encoder {
     pub(crate) id: i32,
     schema: Schema,
     message: Message,
-    /// Values come in the JSON form of Confluent's REST Proxy, and not in the form that `ottla consume` prints.
+    /// Values come in the JSON form of Confluent's REST Proxy, and not in the form that
+    /// `ottla consume` prints.
     is_rest: bool,
 }
 

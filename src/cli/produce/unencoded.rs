@@ -1,4 +1,5 @@
-//! Warns once about a key, and once about a value, that lacks the schema id which the topic's consumers expect.
+//! Warns once about a key, and once about a value, that lacks the schema id which the topic's
+//! consumers expect.
 
 use ottla_schema::id::{self, KEY_HEADER, VALUE_HEADER};
 

@@ -1,4 +1,5 @@
-//! The flags of `ottla profile create`: those of every client command and those for decoding, without their variables and defaults.
+//! The flags of `ottla profile create`: those of every client command and those for decoding,
+//! without their variables and defaults.
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, Error, FromArgMatches};

@@ -1,4 +1,5 @@
-//! `ottla profile list` and `ottla profile print`. Neither shows a secret, because a profile only names the files that hold them.
+//! `ottla profile list` and `ottla profile print`. Neither shows a secret, because a profile only
+//! names the files that hold them.
 
 use std::io::{self, Write};
 

@@ -1,4 +1,5 @@
-//! The directory of profiles: `NAME.conf` for each, `NAME.password` if it has a saved password, and `current` with a name.
+//! The directory of profiles: `NAME.conf` for each, `NAME.password` if it has a saved password, and
+//! `current` with a name.
 //!
 //! Only the owner can read what is written here, and each file is replaced in one step.
 
@@ -133,7 +134,8 @@ impl Store {
         })
     }
 
-    /// Saves a profile and its new password. A saved password that the profile no longer uses is removed.
+    /// Saves a profile and its new password. A saved password that the profile no longer uses is
+    /// removed.
     pub(super) fn save(&self, name: &str, text: &str, password: Option<&Secret>) -> Result<()> {
         let path = self.file(name)?;
         let saved = self.directory.join(saved_password(name));

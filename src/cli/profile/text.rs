@@ -157,7 +157,8 @@ pub(super) fn parse(text: &str) -> Result<Settings> {
     Ok(settings)
 }
 
-/// The text with a new value for `key`, or without the key if the value is empty. Other lines stay as they are.
+/// The text with a new value for `key`, or without the key if the value is empty. Other lines stay
+/// as they are.
 pub(super) fn with(text: &str, key: &str, value: &str) -> Result<String> {
     let is_other = |line: &&str| !matches!(split(line), Ok(Some((found, _))) if found == key);
     let mut lines: Vec<_> = lines(text).filter(is_other).map(str::to_owned).collect();

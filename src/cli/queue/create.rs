@@ -46,7 +46,8 @@ pub(crate) struct Options {
     /// The queue's name, which workers use as their group id
     #[arg(value_name = "QUEUE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     queue: String,
-    /// The topic with the jobs; it is created if it is missing [default: QUEUE, or the topics of an existing queue]
+    /// The topic with the jobs; it is created if it is missing
+    /// [default: QUEUE, or the topics of an existing queue]
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
     /// The partitions of a new topic; one partition can serve all workers [default: 1]
@@ -55,13 +56,15 @@ pub(crate) struct Options {
     /// The replicas of new topics [default: the broker's default.replication.factor]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
-    /// How long a worker may hold a job before it is delivered again, from 15s to 12h [default: 30s]
+    /// How long a worker may hold a job before it is delivered again, from 15s to 12h
+    /// [default: 30s]
     #[arg(long, visible_alias = "visibility-timeout", value_name = "TIME", value_parser = value::duration)]
     lock: Option<Duration>,
     /// How often a job is delivered before it becomes a dead letter, from 2 to 25 [default: 5]
     #[arg(long, value_name = "N")]
     max_deliveries: Option<u32>,
-    /// How long a job waits after its first failure; each further failure doubles the wait [default: 0]
+    /// How long a job waits after its first failure; each further failure doubles the wait
+    /// [default: 0]
     #[arg(long, value_name = "TIME", value_parser = value::duration)]
     retry_delay: Option<Duration>,
     /// The longest wait of a job after a failure [default: 1h, or --retry-delay if that is longer]
@@ -388,7 +391,8 @@ async fn plan_dead_letters(
     Ok(Part { name, action })
 }
 
-/// The prefix that the brokers require of a dead-letter topic, or `None` if the user may not read their settings.
+/// The prefix that the brokers require of a dead-letter topic, or `None` if the user may not read
+/// their settings.
 pub(crate) async fn required_prefix(client: &mut Client) -> Result<Option<String>> {
     let metadata = client.metadata(Topics::NONE).await?;
     let brokers: Vec<_> = metadata.brokers.keys().map(i32::to_string).collect();

@@ -26,8 +26,8 @@ pub(crate) struct Options {
     /// The queue, which must have no workers
     #[arg(value_name = "QUEUE")]
     group: String,
-    /// Also delete its topics and its dead-letter topic; this fails if another group or queue that you may see
-    /// uses one
+    /// Also delete its topics and its dead-letter topic; this fails if another group or queue that
+    /// you may see uses one
     #[arg(long)]
     with_topics: bool,
     /// Do not ask for confirmation

@@ -1,6 +1,7 @@
 //! `ottla quorum add`, `remove` and `transfer`: an operator chooses the voters and their leader.
 //!
-//! The leader decides whether a change is safe. Each command then prints the quorum as its leader describes it afterwards.
+//! The leader decides whether a change is safe. Each command then prints the quorum as its leader
+//! describes it afterwards.
 
 use std::io::{self, Write};
 

@@ -1,4 +1,5 @@
-//! `ottla quorum recover`: the flags and the confirmation. The server does the work on the stopped node's files.
+//! `ottla quorum recover`: the flags and the confirmation. The server does the work on the stopped
+//! node's files.
 
 mod report;
 
@@ -24,7 +25,8 @@ pub(crate) struct Options {
     /// Do not ask; you confirm that the other voters are stopped for good
     #[arg(short, long)]
     yes: bool,
-    /// Let this node into a cluster that another node has recovered; give that node's quorum address
+    /// Let this node into a cluster that another node has recovered; give that node's quorum
+    /// address
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["survivor", "lost", "adopt", "adopt_all"])]
     rejoin: Option<HostPort>,
     /// The output of `--dry-run --json` on another node that still has its partitions (repeatable)
@@ -39,8 +41,8 @@ pub(crate) struct Options {
     /// Adopt all logs that the metadata does not know
     #[arg(long, conflicts_with = "adopt")]
     adopt_all: bool,
-    /// Turn off retention and compaction for all topics, because the recovered settings may be outdated,
-    /// and pause the mirrors
+    /// Turn off retention and compaction for all topics, because the recovered settings may be
+    /// outdated, and pause the mirrors
     #[arg(long, conflicts_with = "rejoin")]
     keep_records: bool,
     /// Print a table or JSON

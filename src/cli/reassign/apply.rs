@@ -22,8 +22,8 @@ use crate::{Reporting, say, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
-    /// A plan from `ottla reassign plan --out` or `kafka-reassign-partitions.sh --generate`, or - for standard input; it may have comments,
-    /// trailing commas and quoted numbers
+    /// A plan from `ottla reassign plan --out` or `kafka-reassign-partitions.sh --generate`, or -
+    /// for standard input; it may have comments, trailing commas and quoted numbers
     #[arg(value_name = "PLAN")]
     plan: PathBuf,
     #[command(flatten)]

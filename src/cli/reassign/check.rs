@@ -207,8 +207,8 @@ mod tests {
     use super::super::layout::Broker;
     use super::*;
 
-    /// `t-0` and `t-1` of 60 bytes each on brokers 1 and 2, with a minimum of 2. 100 bytes are free on each broker; 4 is fenced
-    /// and 5 is being decommissioned.
+    /// `t-0` and `t-1` of 60 bytes each on brokers 1 and 2, with a minimum of 2. 100 bytes are free
+    /// on each broker; 4 is fenced and 5 is being decommissioned.
     fn layout() -> Layout {
         let broker = |id| {
             (

@@ -125,7 +125,8 @@ impl Layout {
             .reduce(u64::saturating_add)
     }
 
-    /// The brokers that have not described their directories, although another has. The controller may not have fenced them yet.
+    /// The brokers that have not described their directories, although another has. The controller
+    /// may not have fenced them yet.
     pub(super) fn silent_brokers(&self) -> Vec<i32> {
         if self.dirs.is_empty() {
             return Vec::new();

@@ -57,7 +57,8 @@ struct Plan {
     moves: Vec<PlannedMove>,
     /// The number of bytes to copy to new replicas.
     bytes: u64,
-    /// How long the broker with the most to send or to fetch takes at `bytes_per_second`, if producers write nothing.
+    /// How long the broker with the most to send or to fetch takes at `bytes_per_second`, if
+    /// producers write nothing.
     estimated_seconds: u64,
     bytes_per_second: u64,
     brokers: Vec<Share>,

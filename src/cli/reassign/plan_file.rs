@@ -169,7 +169,8 @@ impl PlanFile {
         self.write(path)
     }
 
-    /// Writes the plan to a file. A different plan in that file is kept under another name, and other content is refused.
+    /// Writes the plan to a file. A different plan in that file is kept under another name, and
+    /// other content is refused.
     pub(super) fn write(&self, path: &Path) -> Result<()> {
         let name = path.display();
         if has_content(path) {

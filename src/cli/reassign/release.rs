@@ -72,7 +72,8 @@ pub(crate) async fn release(client: &mut Client, finished: Finished<'_>) -> Resu
     Ok(())
 }
 
-/// Like [`release`], but also removes a throttle that Kafka's tool or an earlier release has set for the partitions of a plan.
+/// Like [`release`], but also removes a throttle that Kafka's tool or an earlier release has set
+/// for the partitions of a plan.
 pub(super) async fn release_plan(client: &mut Client, names: &BTreeSet<Name>) -> Result<()> {
     if throttle::ends_by_itself(client).await? {
         request_throttle_removal(client).await?;
@@ -130,7 +131,8 @@ async fn edit_settings(client: &mut Client, finished: Finished<'_>) -> Result<()
             shortened.entry(topic).or_default().push((key, value));
         }
     }
-    // A decommission that is resumed cannot tell its own throttles from older ones of the same form.
+    // A decommission that is resumed cannot tell its own throttles from older ones of the same
+    // form.
     let released: Vec<_> = shortened.keys().cloned().collect();
     let topics = shortened.into_iter();
     let topics = topics.map(|(topic, lists)| throttle::change(Kind::Topic, &topic, lists));

@@ -162,8 +162,8 @@ async fn limit(
     alter(client, &changes).await
 }
 
-/// Whether the controller removes the throttles of moves. It also removes one whose moves do not start within seconds, so a command sets
-/// its throttle both before and after it starts them.
+/// Whether the controller removes the throttles of moves. It also removes one whose moves do not
+/// start within seconds, so a command sets its throttle both before and after it starts them.
 pub(crate) async fn ends_by_itself(client: &mut Client) -> Result<bool> {
     supports(client, Feature::MoveThrottles).await
 }

@@ -84,7 +84,8 @@ impl Location {
         self.open_with(&file, connect)
     }
 
-    /// Whether the topic has a subject for its keys, and one for its values. Without a registry that this user may use, it has none.
+    /// Whether the topic has a subject for its keys, and one for its values. Without a registry
+    /// that this user may use, it has none.
     pub(crate) async fn typed_sides(&self, topic: &str, connect: &Connect) -> Result<[bool; 2]> {
         let Ok(mut registry) = self.open(connect) else {
             return Ok([false; 2]);

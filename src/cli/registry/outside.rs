@@ -1,4 +1,5 @@
-//! HTTP requests to an outside registry. Redirects are not followed, and no message repeats a URL, which may hold a password.
+//! HTTP requests to an outside registry. Redirects are not followed, and no message repeats a URL,
+//! which may hold a password.
 
 use std::time::Duration;
 

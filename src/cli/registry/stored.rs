@@ -74,7 +74,8 @@ impl fmt::Display for Reference {
     }
 }
 
-/// A schema as the registry describes it. Which of the optional fields it fills depends on the call.
+/// A schema as the registry describes it. Which of the optional fields it fills depends on the
+/// call.
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Stored {
     pub(crate) subject: Option<String>,
@@ -126,7 +127,8 @@ impl Stored {
     }
 }
 
-/// Keeps short values on one line, so that a comparison by lines shows whole fields as added or removed.
+/// Keeps short values on one line, so that a comparison by lines shows whole fields as added or
+/// removed.
 fn layout(json: &Value, depth: usize) -> String {
     let compact = json.to_string();
     let indent = "  ".repeat(depth);
@@ -188,7 +190,8 @@ impl Registry {
         serde_json::from_value(answer).context(UNEXPECTED)
     }
 
-    /// Warns if the schema probably does not mean what its author thinks. Its errors are left to the call that uses it.
+    /// Warns if the schema probably does not mean what its author thinks. Its errors are left to
+    /// the call that uses it.
     pub(crate) async fn warn_of_doubt(&mut self, stored: &Stored) {
         if stored.schema.contains("logicalType")
             && let Ok(imports) = self.imports(stored).await

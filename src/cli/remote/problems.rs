@@ -129,7 +129,8 @@ pub(crate) fn of_backups(status: &RemoteStatus) -> Vec<String> {
     found
 }
 
-/// Fails a command that has printed its report. The console shows the report, and has no use for an exit code.
+/// Fails a command that has printed its report. The console shows the report, and has no use for an
+/// exit code.
 pub(crate) fn fail_on(problems: &[String]) -> Result<()> {
     if !problems.is_empty() && !embedded::is_inside_node() {
         bail!(problems.join("\nerror: "));

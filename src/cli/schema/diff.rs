@@ -1,4 +1,5 @@
-//! `ottla schema diff`: the changed lines of two schemas, and whether each can read the other's records.
+//! `ottla schema diff`: the changed lines of two schemas, and whether each can read the other's
+//! records.
 
 use std::io::{self, Write};
 use std::path::PathBuf;

@@ -109,10 +109,12 @@ fn read(path: &Path) -> Result<Vec<Entry>> {
     values::parse(text.trim_matches(['\u{feff}', '\x1a']))
 }
 
-/// Chooses the entries to register, and a free version for each. References follow a schema to its new version.
+/// Chooses the entries to register, and a free version for each. References follow a schema to its
+/// new version.
 async fn plan(registry: &mut Registry, entries: Vec<Entry>, ids: &[u32]) -> Result<Vec<Import>> {
     let mut imports: Vec<Import> = Vec::new();
-    // The number that each version of the file has in the registry after the import, if it is there.
+    // The number that each version of the file has in the registry after the import, if it is
+    // there.
     let mut numbers = BTreeMap::<Place, Option<u32>>::new();
     for mut entry in entries {
         let former = entry.place();

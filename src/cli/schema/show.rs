@@ -123,7 +123,8 @@ impl Shown<'_> {
 
 impl Report for Shown<'_> {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        // An outside registry may keep the tabs and line ends of the original file, which must not be escaped.
+        // An outside registry may keep the tabs and line ends of the original file, which must not
+        // be escaped.
         let text = self.schema.replace("\r\n", "\n");
         let pieces: Vec<_> = text.split('\t').map(printable_lines).collect();
         writeln!(out, "{}", pieces.join("\t"))

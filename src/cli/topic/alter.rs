@@ -20,7 +20,8 @@ use crate::{Reporting, say};
 pub(crate) struct Options {
     #[command(flatten)]
     edits: Edits,
-    /// Increase the number of partitions to N; keys then map to other partitions, and groups read the new ones from their start
+    /// Increase the number of partitions to N; keys then map to other partitions, and groups read
+    /// the new ones from their start
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// The new number of replicas for each partition; `ottla reassign status` shows the progress
@@ -161,8 +162,8 @@ fn change<'a>(operation: Operation, key: &'a str, value: Option<&'a str>) -> Alt
     }
 }
 
-/// Refuses to delete an unknown key, and warns of each removal that finds nothing to remove. Returns the topics for which that is
-/// true of all `change_count` changes.
+/// Refuses to delete an unknown key, and warns of each removal that finds nothing to remove.
+/// Returns the topics for which that is true of all `change_count` changes.
 async fn review_removals(
     client: &mut Client,
     edits: &Edits,

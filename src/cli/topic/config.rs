@@ -1,4 +1,5 @@
-//! `ottla topic config`: the settings of a topic, with the same verbs as those of groups and brokers.
+//! `ottla topic config`: the settings of a topic, with the same verbs as those of groups and
+//! brokers.
 
 use std::io::{self, Write};
 

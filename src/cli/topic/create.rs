@@ -17,7 +17,8 @@ pub(crate) struct Options {
     /// The topics to create
     #[arg(required = true, value_name = "TOPIC")]
     topics: Vec<String>,
-    /// The number of partitions of each topic, at most 131071 [default: the broker's num.partitions]
+    /// The number of partitions of each topic, at most 131071
+    /// [default: the broker's num.partitions]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// The number of replicas of each partition [default: the broker's default.replication.factor]

@@ -68,7 +68,8 @@ struct Sections {
 /// Which partitions are wanted, all if none is set.
 #[derive(Clone, Copy, Debug, clap::Args)]
 struct Filters {
-    /// Only partitions with replicas missing from the ISR; replicas that a reassignment is adding do not count
+    /// Only partitions with replicas missing from the ISR; replicas that a reassignment is adding
+    /// do not count
     #[arg(long, alias = "under-replicated-partitions")]
     under_replicated: bool,
     /// Only partitions without a leader, or whose ISR is smaller than min.insync.replicas

@@ -1,4 +1,5 @@
-//! `ottla topic alter --partitions`: adds partitions, and makes the topic's groups read them from their start.
+//! `ottla topic alter --partitions`: adds partitions, and makes the topic's groups read them from
+//! their start.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -143,7 +144,8 @@ async fn has_partitions(client: &mut Client, name: &str, count: i32) -> bool {
         .is_ok_and(|topic| topic.partition_count() == count.unsigned_abs())
 }
 
-/// The number of partitions of each topic that can grow to `count`, and the groups that read those topics.
+/// The number of partitions of each topic that can grow to `count`, and the groups that read those
+/// topics.
 async fn survey(
     client: &mut Client,
     topics: &[String],

@@ -38,8 +38,8 @@ pub(crate) struct Options {
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 struct Columns {
-    /// Also count the messages of each topic, which takes a request to every leader; this counts offsets, so it includes transaction
-    /// markers and records that compaction has removed
+    /// Also count the messages of each topic, which takes a request to every leader; this counts
+    /// offsets, so it includes transaction markers and records that compaction has removed
     #[arg(short, long)]
     messages: bool,
     /// Print only the names, without a header
@@ -63,7 +63,8 @@ struct Listed {
     internal: bool,
     under_replicated_partitions: usize,
     leaderless_partitions: usize,
-    /// The offsets that the logs span. It is null without `--messages`, or if a leader does not answer.
+    /// The offsets that the logs span. It is null without `--messages`, or if a leader does not
+    /// answer.
     messages: Option<i64>,
     /// The three settings are null if the user may not describe them.
     retention_ms: Option<i64>,

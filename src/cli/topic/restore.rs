@@ -16,7 +16,8 @@ use crate::output::{Report, print};
 
 /// The interval between checks of the topic's leaders.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// The longest wait for leaders. An election can wait ten seconds for a replica that does not answer.
+/// The longest wait for leaders. An election can wait ten seconds for a replica that does not
+/// answer.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Debug, clap::Args)]

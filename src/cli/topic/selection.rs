@@ -42,7 +42,8 @@ pub(crate) fn compile(expression: &str) -> Result<Pattern> {
         .map_err(|error| anyhow!("`{expression}` is not a regular expression: {}", error.0))
 }
 
-/// The sorted names of the topics that match any of the expressions. Fails with [`NoMatch`] if there are none.
+/// The sorted names of the topics that match any of the expressions. Fails with [`NoMatch`] if
+/// there are none.
 pub(crate) async fn matching(
     client: &mut Client,
     expressions: &[String],
@@ -68,7 +69,8 @@ pub(crate) async fn matching(
     Ok(names)
 }
 
-/// The partitions of these topics that have one of the `numbers`, or all of them if there are no numbers.
+/// The partitions of these topics that have one of the `numbers`, or all of them if there are no
+/// numbers.
 pub(crate) fn partitions(
     metadata: &Metadata,
     names: &[String],

@@ -203,7 +203,8 @@ async fn delete(client: &mut Client, topic: &str, cuts: &mut [Cut]) -> Result<Op
         names: &[topic.to_owned()],
         may_create: false,
     };
-    // A repeated request deletes nothing more, so all of them may be sent again after a change of leader.
+    // A repeated request deletes nothing more, so all of them may be sent again after a change of
+    // leader.
     let query = async |client: &Client, metadata: &Metadata| {
         delete_at_leaders(client, metadata, topic, cuts).await
     };

@@ -53,7 +53,8 @@ pub(crate) struct Options {
 struct Outcome {
     /// A transactional id, or `TOPIC-PARTITION@OFFSET`.
     transaction: String,
-    /// `fenced` for an id, `aborted` for a hanging transaction, or `none-open`. A dry run has `would-fence` and `would-abort`.
+    /// `fenced` for an id, `aborted` for a hanging transaction, or `none-open`. A dry run has
+    /// `would-fence` and `would-abort`.
     status: &'static str,
 }
 

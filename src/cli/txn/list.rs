@@ -34,8 +34,8 @@ pub(crate) struct Options {
     /// Only ids whose last transaction began longer ago than this
     #[arg(long, value_name = "TIME", value_parser = duration)]
     older_than: Option<Duration>,
-    /// List hanging transactions instead: those that are open in a partition and that no coordinator will complete; this fails unless all
-    /// coordinators answer
+    /// List hanging transactions instead: those that are open in a partition and that no
+    /// coordinator will complete; this fails unless all coordinators answer
     #[arg(long, conflicts_with_all = ["state", "older_than"])]
     hanging: bool,
     /// Search only these topics for hanging transactions [default: all]

@@ -1,6 +1,8 @@
-//! Finds out whether ACLs hide transactional ids from the user. Coordinators leave such ids out of their lists without an error.
+//! Finds out whether ACLs hide transactional ids from the user. Coordinators leave such ids out of
+//! their lists without an error.
 //!
-//! Ids that the same ACLs cover get the same verdict. So it is enough to ask about one id for each ACL, and one that no ACL names.
+//! Ids that the same ACLs cover get the same verdict. So it is enough to ask about one id for each
+//! ACL, and one that no ACL names.
 
 use std::collections::BTreeSet;
 

@@ -40,8 +40,8 @@ pub(crate) struct NewPassword {
     /// A file with the new password [default: standard input, or a prompt]
     #[arg(long = "new-password-file", value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Set the password for this mechanism only: SCRAM-SHA-256 or SCRAM-SHA-512; `passwd` removes the other one, and the user then needs
-    /// --mechanism to log in [default: both]
+    /// Set the password for this mechanism only: SCRAM-SHA-256 or SCRAM-SHA-512; `passwd` removes
+    /// the other one, and the user then needs --mechanism to log in [default: both]
     #[arg(long, value_name = "NAME", value_parser = scram)]
     new_mechanism: Option<ScramHash>,
     #[command(flatten)]

@@ -25,7 +25,8 @@ pub struct Inventory {
     /// How many topics the asking principal may not describe, apart from those of the coordinators.
     pub hidden_topics: usize,
     pub has_registry: bool,
-    /// A hash of each user's salts. Every client that begins a login learns the salt, so this reveals nothing.
+    /// A hash of each user's salts. Every client that begins a login learns the salt, so this
+    /// reveals nothing.
     pub users: BTreeMap<String, u64>,
     /// What the cluster's promoted mirrors remember about passwords, by the ids of their sources.
     pub passwords: BTreeMap<String, Vec<PasswordPair>>,
@@ -38,7 +39,8 @@ pub struct Inventory {
 }
 
 impl Client {
-    /// Returns `None` if the cluster is Kafka or an earlier release. It needs Describe on the cluster.
+    /// Returns `None` if the cluster is Kafka or an earlier release. It needs Describe on the
+    /// cluster.
     pub async fn inventory(&mut self) -> Result<Option<Inventory>, ClientError> {
         let request = DescribeMirrorsRequest {
             name: None,

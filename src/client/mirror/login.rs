@@ -1,8 +1,9 @@
 //! The credentials with which the brokers connect to a mirror's source.
 //!
-//! A secret is JSON that holds the certificates, the key and the password themselves, or references to them. A broker follows a reference
-//! only through its [`Allowlist`]. Secrets are stored in the metadata, so the fields keep their names and their order.
-//! docs/formats/mirror-login.md describes them.
+//! A secret is JSON that holds the certificates, the key and the password themselves, or references
+//! to them. A broker follows a reference only through its [`Allowlist`]. Secrets are stored in the
+//! metadata, so the fields keep their names and their order. docs/formats/mirror-login.md describes
+//! them.
 
 mod renewal;
 
@@ -21,13 +22,15 @@ use serde::{Deserialize, Serialize};
 use crate::Security;
 pub(crate) use renewal::Renewal;
 
-/// A secret is part of one metadata record. A trust store with all public authorities takes less than half of this.
+/// A secret is part of one metadata record. A trust store with all public authorities takes less
+/// than half of this.
 const BYTES_MAX: usize = 512 << 10;
 const PLACES: &str = "${broker:...} can only be the whole value of a SASL password, a client \
     secret, sasl.oauthbearer.token, ssl.keystore.key, ssl.keystore.certificate.chain or \
     ssl.key.password";
 
-/// Every secret begins with one of these texts. A node finds the replaced ones in its files by them.
+/// Every secret begins with one of these texts. A node finds the replaced ones in its files by
+/// them.
 pub const BEGINNINGS: [&str; 2] = [r#"{"tls":null,"logins":["#, r#"{"tls":{"identity_pem":"#];
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -170,7 +173,8 @@ impl Encryption {
     }
 }
 
-/// The placeholders of a properties file that are left to the brokers. Any other text is taken literally, whatever it looks like.
+/// The placeholders of a properties file that are left to the brokers. Any other text is taken
+/// literally, whatever it looks like.
 #[derive(Debug, Default)]
 pub struct References(BTreeMap<String, String>);
 

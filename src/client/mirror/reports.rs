@@ -21,7 +21,8 @@ pub struct KeptTopic {
     pub reason: String,
 }
 
-/// What a cluster has changed among the things that it shared with a mirror's source. A reversal makes the same changes there.
+/// What a cluster has changed among the things that it shared with a mirror's source. A reversal
+/// makes the same changes there.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SincePromotion {
@@ -48,7 +49,8 @@ pub struct Compared {
     pub equal: u64,
     pub different: u64,
     pub first_difference: Option<i64>,
-    /// The records of a compacted topic. One that only one side has is a difference unless a later one replaces it.
+    /// The records of a compacted topic. One that only one side has is a difference unless a later
+    /// one replaces it.
     pub keyed: Vec<KeyedRecord>,
 }
 

@@ -1,4 +1,5 @@
-//! The request and the report of `ottla quorum recover`. docs/recovery.md describes the fields of the JSON form.
+//! The request and the report of `ottla quorum recover`. docs/recovery.md describes the fields of
+//! the JSON form.
 
 use anyhow::Result;
 use ottla_config::NodeConfig;
@@ -17,7 +18,8 @@ pub struct RecoveryRequest {
     pub keeps_records: bool,
 }
 
-/// Carries a prepared recovery out. The node's directories stay locked until it is called or dropped.
+/// Carries a prepared recovery out. The node's directories stay locked until it is called or
+/// dropped.
 pub type Execute = Box<dyn FnOnce() -> Result<()>>;
 
 /// What was found on a node, and what a recovery makes of it.

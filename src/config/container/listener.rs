@@ -14,7 +14,8 @@ pub fn own_bootstrap(config: &NodeConfig, endpoints: &[Endpoint]) -> Option<Stri
     // that port, prefer a listener that needs no flags.
     let protocol = usual.map_or(SecurityProtocol::Plaintext, |it| it.protocol);
     let rank = |(listener, endpoint): &(&Listener, &Endpoint)| {
-        // Such a listener sends its clients to the published ports of the host, which do not exist in the container.
+        // Such a listener sends its clients to the published ports of the host, which do not exist
+        // in the container.
         let is_for_host = is_loopback(&endpoint.host)
             && (config.has_other_nodes() || endpoint.port != listener.port);
         (

@@ -7,7 +7,8 @@
 
 use std::path::Path;
 
-/// The data directories of Apache's, Confluent's and Bitnami's images, each with the parent directories that people mount instead.
+/// The data directories of Apache's, Confluent's and Bitnami's images, each with the parent
+/// directories that people mount instead.
 const KAFKA_DIRS: [(&str, &[&str]); 4] = [
     ("/var/lib/kafka/data", &["/var/lib/kafka"]),
     ("/bitnami/kafka/data", &["/bitnami/kafka", "/bitnami"]),
@@ -20,7 +21,8 @@ pub(super) enum Contents {
     /// No node has used the directory.
     Nothing,
     Ottla,
-    /// The data is Kafka's, incomplete or unreadable. A node should fail there instead of starting empty elsewhere.
+    /// The data is Kafka's, incomplete or unreadable. A node should fail there instead of starting
+    /// empty elsewhere.
     Other,
 }
 
@@ -60,7 +62,8 @@ pub(super) fn mounted<'a>(
     volumes
 }
 
-/// The mounts at paths of Kafka's images that contain none of `dirs`, which is a value of `log.dirs`.
+/// The mounts at paths of Kafka's images that contain none of `dirs`, which is a value of
+/// `log.dirs`.
 pub(super) fn unused_by<'a>(dirs: &str, mounts: &'a [String]) -> Vec<&'a str> {
     let is_for_kafka = |mount: &str| {
         KAFKA_DIRS

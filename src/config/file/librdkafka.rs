@@ -1,4 +1,5 @@
-//! The differences between a client file of librdkafka, which kcat and many clients use, and one of Kafka's Java client.
+//! The differences between a client file of librdkafka, which kcat and many clients use, and one of
+//! Kafka's Java client.
 
 /// These values of `ssl.ca.location` stand for the system's CA certificates, which are the default.
 /// Any other directory is refused.
@@ -11,7 +12,8 @@ const SYSTEM_TRUST: [&str; 4] = [
 const TRUST: &[&str] = &["ssl.truststore.location", "ssl.truststore.certificates"];
 const IDENTITY: &[&str] = &["ssl.keystore.location", "ssl.keystore.certificate.chain"];
 
-/// librdkafka's name, Java's name, and Java's other settings for the same purpose. In a file for both clients, Java's settings win.
+/// librdkafka's name, Java's name, and Java's other settings for the same purpose. In a file for
+/// both clients, Java's settings win.
 const NAMES: [(&str, &str, &[&str]); 9] = [
     ("metadata.broker.list", "bootstrap.servers", &[]),
     ("sasl.mechanisms", "sasl.mechanism", &["sasl.jaas.config"]),

@@ -49,7 +49,8 @@ impl JvmOptions {
         Some(self.expand(path).unwrap_or_else(|| path.to_owned()).into())
     }
 
-    /// Replaces each `${name}` with that property, as Java does in a JAAS file; `None` if one is not defined.
+    /// Replaces each `${name}` with that property, as Java does in a JAAS file; `None` if one is
+    /// not defined.
     pub(super) fn expand(&self, text: &str) -> Option<String> {
         let mut expanded = String::new();
         let mut rest = text;

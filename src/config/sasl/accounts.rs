@@ -1,4 +1,5 @@
-//! Finds the JAAS options of a listener's mechanism: in `sasl.jaas.config`, else in a JAAS file, else in Bitnami's variables.
+//! Finds the JAAS options of a listener's mechanism: in `sasl.jaas.config`, else in a JAAS file,
+//! else in Bitnami's variables.
 
 use std::path::PathBuf;
 

@@ -9,7 +9,8 @@ use crate::{ConfigError, StaticConfig, broker_keys};
 const TYPO_MAX: usize = 2;
 const MECHANISMS: [&str; 4] = ["plain", "scram-sha-256", "scram-sha-512", "oauthbearer"];
 
-/// `listeners` are the names of this node's listeners. `declared` is its protocol map, which may also name those of other nodes.
+/// `listeners` are the names of this node's listeners. `declared` is its protocol map, which may
+/// also name those of other nodes.
 pub(super) fn check(
     values: &StaticConfig,
     listeners: &[String],
@@ -52,7 +53,8 @@ pub(super) fn check(
                 .iter()
                 .any(|own| distance(&own.to_ascii_lowercase(), &listener.to_ascii_lowercase()) <= 1)
         };
-        // Nodes often share one file and number their listeners, so a name with a digit is not taken for a typo.
+        // Nodes often share one file and number their listeners, so a name with a digit is not
+        // taken for a typo.
         let is_of_other_node = !is_own
             && is_key()
             && (is_declared(listener)

@@ -1,4 +1,5 @@
-//! Finds a setting under the most specific of its names: with a listener's and a mechanism's prefix, with the listener's, or bare.
+//! Finds a setting under the most specific of its names: with a listener's and a mechanism's
+//! prefix, with the listener's, or bare.
 
 use crate::key::{ConfigKey, list_items};
 use crate::listener::conflict;
@@ -42,7 +43,8 @@ impl<'a> Lookup<'a> {
         (self.given)(&format!("{prefix}{}", key.name)).is_some()
     }
 
-    /// The position of the most specific name under which the key has a value; 0 is the most specific.
+    /// The position of the most specific name under which the key has a value; 0 is the most
+    /// specific.
     pub(crate) fn level(&self, key: &ConfigKey) -> Option<usize> {
         let mut names = self
             .prefixes

@@ -1,4 +1,5 @@
-//! The texts in a dead letter, which the broker writes and `ottla group redrive` reads (docs/formats/share-groups.md).
+//! The texts in a dead letter, which the broker writes and `ottla group redrive` reads
+//! (docs/formats/share-groups.md).
 
 /// The last headers of every letter, as in Kafka. The record's own headers come before them.
 pub const HEADERS: [&str; 6] = [
@@ -16,5 +17,6 @@ pub const TOO_LARGE: &str = " The record is too large to be copied to this topic
 pub const UNREADABLE: &str = " The record was deleted or is unreadable, so it is not copied.";
 /// The message has this sentence if the letter's key is not the record's.
 pub const KEY_ADDED: &str = " The broker added the key, because this topic is compacted.";
-/// The message has this sentence if the letter has an empty value in place of null, which compaction would treat as a deletion.
+/// The message has this sentence if the letter has an empty value in place of null, which
+/// compaction would treat as a deletion.
 pub const VALUE_ADDED: &str = " The broker added the empty value, because this topic is compacted.";

@@ -1,6 +1,7 @@
 //! The security variables of Bitnami's image, which its start script turns into settings and users.
 //!
-//! The image has a default password that everybody knows. ottla creates only users whose password is given.
+//! The image has a default password that everybody knows. ottla creates only users whose password
+//! is given.
 
 use std::path::{Path, PathBuf};
 
@@ -30,7 +31,8 @@ pub(crate) struct Users {
 
 impl Users {
     fn read(config: &StaticConfig, sources: &Sources) -> Result<Option<Self>, ConfigError> {
-        // The image writes the passwords into `sasl.jaas.config`, where Kafka resolves their placeholders.
+        // The image writes the passwords into `sasl.jaas.config`, where Kafka resolves their
+        // placeholders.
         let given = |key: &str| config.text(key).map(str::to_owned);
         let providers = Providers {
             given: &given,

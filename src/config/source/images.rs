@@ -1,4 +1,5 @@
-//! The security variables of the Apache and Confluent images, which the start scripts of those images turn into settings.
+//! The security variables of the Apache and Confluent images, which the start scripts of those
+//! images turn into settings.
 
 use std::path::Path;
 

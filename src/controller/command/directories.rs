@@ -1,10 +1,12 @@
-//! The commands with which a broker reports the state of its data directories, and which directory holds each replica.
+//! The commands with which a broker reports the state of its data directories, and which directory
+//! holds each replica.
 
 use ottla_metadata::image::DirectoryStates;
 use ottla_metadata::{BrokerEpoch, BrokerId, TopicId};
 use ottla_storage::ids::DirectoryId;
 
-/// A broker's report of which data directories are full, and which are cordoned (closed to new replicas).
+/// A broker's report of which data directories are full, and which are cordoned (closed to new
+/// replicas).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportDirectories {
     /// The broker.
@@ -15,7 +17,8 @@ pub struct ReportDirectories {
     pub states: DirectoryStates,
 }
 
-/// A broker's report of which data directory holds each listed replica. The report need not list all of the broker's replicas.
+/// A broker's report of which data directory holds each listed replica. The report need not list
+/// all of the broker's replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignReplicas {
     /// The broker.
@@ -47,13 +50,15 @@ pub enum AssignReplicaError {
     /// The sender has no replica of the partition.
     #[error("the sender has no replica of the partition")]
     NotReplica,
-    /// The directory id is a reserved value that a broker may not report, such as `DIRECTORY_UNASSIGNED`.
+    /// The directory id is a reserved value that a broker may not report, such as
+    /// `DIRECTORY_UNASSIGNED`.
     #[error("the id names no directory")]
     NotADirectory,
     /// The request names the partition twice.
     #[error("the request names the partition twice")]
     Duplicate,
-    /// This partition was skipped, because the request has already produced `RECORDS_PER_STEP_MAX` metadata records.
+    /// This partition was skipped, because the request has already produced `RECORDS_PER_STEP_MAX`
+    /// metadata records.
     #[error("the request changes too many partitions at once")]
     NotAttempted,
 }

@@ -1,4 +1,5 @@
-//! The command that changes the feature level, which determines the formats and records that the cluster may use.
+//! The command that changes the feature level, which determines the formats and records that the
+//! cluster may use.
 
 use ottla_metadata::BrokerId;
 use ottla_metadata::image::FeatureRange;
@@ -30,7 +31,8 @@ pub enum FeatureChange {
     Upgrade,
     /// Lowers the level, unless the cluster depends on data or settings that would be lost.
     SafeDowngrade,
-    /// Lowers the level even if metadata has to be deleted. Some features still block the downgrade while they are in use.
+    /// Lowers the level even if metadata has to be deleted. Some features still block the downgrade
+    /// while they are in use.
     UnsafeDowngrade,
 }
 
@@ -114,8 +116,9 @@ pub enum FeatureErrorKind {
         /// The number of affected topics.
         count: usize,
     },
-    /// The metadata contain a `NodeRecord`, which an older release does not understand. That release would fail to reach the node, or would
-    /// wrongly make it a voter. A node has such a record if it joined the running cluster, has only one role (broker or controller), or was
+    /// The metadata contain a `NodeRecord`, which an older release does not understand. That
+    /// release would fail to reach the node, or would wrongly make it a voter. A node has such a
+    /// record if it joined the running cluster, has only one role (broker or controller), or was
     /// removed from the voters.
     #[error(
         "Node {node} has joined, has only one role or was removed from the voters, which an older \
@@ -126,18 +129,21 @@ pub enum FeatureErrorKind {
         /// The first node that blocks the downgrade by having a `NodeRecord`.
         node: BrokerId,
     },
-    /// The quorum was recovered, restored or imported. An older release would accept nodes that still have the previous quorum's metadata.
+    /// The quorum was recovered, restored or imported. An older release would accept nodes that
+    /// still have the previous quorum's metadata.
     #[error(
         "The quorum was recovered, restored or imported from Kafka, and an older release would not refuse nodes that have other metadata."
     )]
     Recovered,
-    /// `__transaction_state` exists, and an older release would treat transactional records as ordinary ones.
+    /// `__transaction_state` exists, and an older release would treat transactional records as
+    /// ordinary ones.
     #[error(
         "Transactions were used, and an older release would show aborted records to every consumer: ask for an unsafe \
          downgrade if that is acceptable."
     )]
     LosesTransactions,
-    /// Some brokers are drained or decommissioned. An older release would assign replicas to them or let them rejoin.
+    /// Some brokers are drained or decommissioned. An older release would assign replicas to them
+    /// or let them rejoin.
     #[error(
         "{count} brokers are drained or decommissioned: run `ottla broker recommission` for them first."
     )]
@@ -155,7 +161,8 @@ pub enum FeatureErrorKind {
         "The cluster has a tiered topic or a backup: switch tiered storage and backups off, and let the backups expire first."
     )]
     HasRemote,
-    /// A broker has `cordoned.log.dirs` set. At the lower level, the controller would ignore that setting when it places replicas.
+    /// A broker has `cordoned.log.dirs` set. At the lower level, the controller would ignore that
+    /// setting when it places replicas.
     #[error("Broker {broker} has cordoned log directories: remove its cordoned.log.dirs first.")]
     Cordoned {
         /// The first broker with cordoned directories.
@@ -169,8 +176,8 @@ pub enum FeatureErrorKind {
         /// The number of partitions that are being reassigned.
         count: usize,
     },
-    /// The nodes disagree on a setting that deletes data. They now all use the safest value, but after the downgrade each node would use
-    /// its own.
+    /// The nodes disagree on a setting that deletes data. They now all use the safest value, but
+    /// after the downgrade each node would use its own.
     #[error(
         "The nodes differ in {setting}, and the one that keeps the least would delete data: give \
          them the same value first, or ask for an unsafe downgrade."
@@ -182,22 +189,25 @@ pub enum FeatureErrorKind {
     /// A topic is in one of these states, which older releases would ignore:
     /// - It is being restored from a backup.
     /// - It is excluded from backups.
-    /// - The object store has newer records of the topic, which a clone of this cluster has uploaded.
+    /// - The object store has newer records of the topic, which a clone of this cluster has
+    ///   uploaded.
     #[error(
         "A topic is being restored from a backup, has backup.exclude set, or is behind its object \
          store: finish the restore, remove the setting, and check `ottla remote status`."
     )]
     NeedsStamps,
-    /// A mirrored topic uses tiered storage. Older releases would apply this cluster's retention to the topic's uploaded records.
+    /// A mirrored topic uses tiered storage. Older releases would apply this cluster's retention to
+    /// the topic's uploaded records.
     #[error("A mirrored topic uses tiered storage: promote it, or delete and purge it.")]
     TiersMirroredTopic,
-    /// A mirror uses OAUTHBEARER or a reference to a secret. Older releases could not read such credentials.
+    /// A mirror uses OAUTHBEARER or a reference to a secret. Older releases could not read such
+    /// credentials.
     #[error(
         "A mirror logs in with OAUTHBEARER or a reference to a secret: give it other credentials, or delete it."
     )]
     HasMirrorLogin,
-    /// A share group has a retry delay or an assignment mode. Older releases do not know these settings, and would refuse every change to
-    /// the group's configs.
+    /// A share group has a retry delay or an assignment mode. Older releases do not know these
+    /// settings, and would refuse every change to the group's configs.
     #[error(
         "Share groups would lose their retry delays and assignment modes: unset \
          share.retry.delay.ms, share.retry.delay.max.ms and share.assignment.mode first, or ask \
@@ -215,12 +225,14 @@ pub enum FeatureErrorKind {
         "A partition is changing its leader: try again in a moment, and run `ottla cluster health` if this continues."
     )]
     HandingOver,
-    /// The feature level cannot be lowered while the cluster is read-only, because older releases would let clients write.
+    /// The feature level cannot be lowered while the cluster is read-only, because older releases
+    /// would let clients write.
     #[error(
         "The cluster is a standby or was made read-only: promote or delete the standby, or run `ottla cluster writable`."
     )]
     ReadOnly,
-    /// A topic is being restored from a backup. An older release may be unable to find the backup, or to start copying its records.
+    /// A topic is being restored from a backup. An older release may be unable to find the backup,
+    /// or to start copying its records.
     #[error(
         "A topic is being restored from a backup, which an older release may be unable to finish: wait until \
          `ottla backup status` no longer lists it, or delete the topic."
@@ -231,7 +243,8 @@ pub enum FeatureErrorKind {
         "Clients could no longer produce over HTTP: set http.produce=off first, or ask for an unsafe downgrade."
     )]
     LosesHttpProduce,
-    /// A reassignment still has a replication throttle. After the downgrade, the controller would never remove that throttle.
+    /// A reassignment still has a replication throttle. After the downgrade, the controller would
+    /// never remove that throttle.
     #[error(
         "The throttle of a move would outlast it: wait until the move is over, or ask for an unsafe downgrade."
     )]

@@ -16,11 +16,14 @@ pub enum AlterKeptTopics {
         /// The name under which the topic is restored.
         name: String,
     },
-    /// Permanently remove a deleted topic that is still restorable. The second field is the current time.
+    /// Permanently remove a deleted topic that is still restorable. The second field is the current
+    /// time.
     Purge(TopicId, WallMillis),
-    /// Purge deleted topics whose restore period has ended by the given time, and drop old entries from the list of past deletions.
+    /// Purge deleted topics whose restore period has ended by the given time, and drop old entries
+    /// from the list of past deletions.
     Expire(WallMillis),
-    /// Store the commit or abort marker of a transaction that includes a deleted topic, to be written if the topic is restored.
+    /// Store the commit or abort marker of a transaction that includes a deleted topic, to be
+    /// written if the topic is restored.
     DeferMarker {
         /// The topic.
         id: TopicId,
@@ -29,8 +32,8 @@ pub enum AlterKeptTopics {
         /// The commit or abort marker to write to the topic's logs if the topic is restored.
         marker: DeferredMarker,
     },
-    /// Record that a deferred transaction marker is now committed in the logs of a restored topic. `DeferMarker` stored the marker while
-    /// the topic was deleted.
+    /// Record that a deferred transaction marker is now committed in the logs of a restored topic.
+    /// `DeferMarker` stored the marker while the topic was deleted.
     MarkerWritten {
         /// The topic.
         id: TopicId,

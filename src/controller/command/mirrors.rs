@@ -15,15 +15,17 @@ pub struct UpdateMirror {
 pub enum MirrorError {
     #[error("{}", Feature::Mirrors.refusal())]
     Level,
-    /// The change conflicts with the current metadata, usually because the broker's copy of the metadata was stale.
+    /// The change conflicts with the current metadata, usually because the broker's copy of the
+    /// metadata was stale.
     #[error("the mirror has changed in the meantime: try again")]
     Outdated,
     #[error("topic {topic}: {reason}")]
     Topic { topic: String, reason: String },
 }
 
-/// A client tried to change a topic's partitions or configs, but a mirror copies these from the source cluster.
-/// The field is the mirror's name, or `NO_MIRROR` if the topic is being restored from a backup.
+/// A client tried to change a topic's partitions or configs, but a mirror copies these from the
+/// source cluster. The field is the mirror's name, or `NO_MIRROR` if the topic is being restored
+/// from a backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Mirrored(pub String);
 

@@ -9,12 +9,14 @@ use ottla_metadata::node::{NodeRecord, Seat};
 /// A change to the metadata about nodes, such as their roles and voting status.
 #[derive(Clone, Debug)]
 pub enum AlterNodes {
-    /// Sets a new cluster's feature level, once all its initial nodes have started. The map has an entry for each of those nodes that is
-    /// only a controller. The value is the highest feature level that the node supports.
+    /// Sets a new cluster's feature level, once all its initial nodes have started. The map has an
+    /// entry for each of those nodes that is only a controller. The value is the highest feature
+    /// level that the node supports.
     Begin(BTreeMap<BrokerId, u16>),
     /// Stores a node's description of itself, but leaves its voting status (`seat`) unchanged.
     Describe(BrokerId, NodeRecord),
-    /// Reserves an unused node id that is higher than the given id, and stores the new node's description under the reserved id.
+    /// Reserves an unused node id that is higher than the given id, and stores the new node's
+    /// description under the reserved id.
     Reserve(BrokerId, NodeRecord),
     /// Sets the voting status of nodes.
     Seats(Vec<(BrokerId, Seat)>),

@@ -27,7 +27,8 @@ pub struct Reassignment {
     pub topic: String,
     /// The partition.
     pub partition: i32,
-    /// The target replicas, with the preferred leader first. `None` cancels the reassignment in progress.
+    /// The target replicas, with the preferred leader first. `None` cancels the reassignment in
+    /// progress.
     pub replicas: Option<Vec<i32>>,
 }
 
@@ -75,7 +76,8 @@ pub enum ReassignError {
         /// The partition.
         partition: i32,
     },
-    /// The feature level is too low: some nodes may run a release that cannot complete a reassignment.
+    /// The feature level is too low: some nodes may run a release that cannot complete a
+    /// reassignment.
     #[error("{}", LevelTooLow::new(Feature::Reassignments.name(), *since).at(*level))]
     Level {
         /// The cluster's feature level.

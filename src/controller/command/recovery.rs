@@ -1,4 +1,5 @@
-//! The commands for unclean elections, which may elect a replica that is neither in the ISR nor an eligible leader replica (ELR).
+//! The commands for unclean elections, which may elect a replica that is neither in the ISR nor an
+//! eligible leader replica (ELR).
 
 use std::time::Duration;
 
@@ -13,9 +14,11 @@ use ottla_storage::ids::LeaderEpoch;
 pub struct LogReport {
     /// The broker that hosts the replica.
     pub broker: BrokerId,
-    /// The broker epoch at the time of the report. A restart invalidates the report, because the broker may have lost records.
+    /// The broker epoch at the time of the report. A restart invalidates the report, because the
+    /// broker may have lost records.
     pub broker_epoch: BrokerEpoch,
-    /// The partition's leader epoch as known to the replica. A new epoch invalidates the report, because the log may have changed.
+    /// The partition's leader epoch as known to the replica. A new epoch invalidates the report,
+    /// because the log may have changed.
     pub leader_epoch: LeaderEpoch,
     /// The last leader epoch in the log.
     pub last_epoch: Option<LeaderEpoch>,
@@ -44,7 +47,8 @@ pub struct PartitionLogs {
     pub waited: Duration,
 }
 
-/// A request for unclean elections in leaderless partitions, with the replicas' descriptions of their logs.
+/// A request for unclean elections in leaderless partitions, with the replicas' descriptions of
+/// their logs.
 #[derive(Clone, Debug)]
 pub struct RecoverPartitions {
     /// The reports for each partition. A partition appears at most once.
@@ -62,8 +66,8 @@ pub struct ElectReplica {
     pub partition: i32,
     /// The broker whose replica is to lead.
     pub replica: i32,
-    /// The leader epoch that the partition had when the operator compared its replicas. The election fails if the epoch has changed
-    /// since then. `None` skips this check.
+    /// The leader epoch that the partition had when the operator compared its replicas. The
+    /// election fails if the epoch has changed since then. `None` skips this check.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 

@@ -7,7 +7,8 @@ use ottla_metadata::feature::Feature;
 pub enum RemoteError {
     #[error("{}", Feature::Remote.refusal())]
     Level,
-    /// The change conflicts with the current metadata, usually because the broker's copy of the metadata was stale.
+    /// The change conflicts with the current metadata, usually because the broker's copy of the
+    /// metadata was stale.
     #[error(
         "the partition's leader, its remote log or the store's generation has changed meanwhile"
     )]

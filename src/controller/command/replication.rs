@@ -3,7 +3,8 @@
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, PartitionEpoch, RecoveryState, TopicId};
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 
-/// A broker's heartbeat. It renews the broker's session, and can ask to fence, unfence or shut down the broker.
+/// A broker's heartbeat. It renews the broker's session, and can ask to fence, unfence or shut down
+/// the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The broker.
@@ -42,14 +43,16 @@ pub struct AlterPartition {
     pub topics: Vec<(TopicId, Vec<AlterPartitionOne>)>,
 }
 
-/// The requested change to one partition. The fields are raw values from another node and have not been validated.
+/// The requested change to one partition. The fields are raw values from another node and have not
+/// been validated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterPartitionOne {
     /// The partition.
     pub partition: i32,
     /// The leader epoch known to the sender.
     pub leader_epoch: i32,
-    /// The partition epoch known to the sender. The change is refused if this is not the current partition epoch.
+    /// The partition epoch known to the sender. The change is refused if this is not the current
+    /// partition epoch.
     pub partition_epoch: i32,
     /// The proposed ISR, as pairs of broker id and broker epoch. An unknown epoch is -1.
     pub isr: Vec<(i32, i64)>,
@@ -66,7 +69,8 @@ pub struct AlteredPartition {
     pub leader_epoch: LeaderEpoch,
     /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// Kafka's leader recovery state, which says whether the leader is still recovering from an unclean election.
+    /// Kafka's leader recovery state, which says whether the leader is still recovering from an
+    /// unclean election.
     pub recovery_state: RecoveryState,
     /// The partition epoch, which the leader must send with its next change.
     pub partition_epoch: PartitionEpoch,
@@ -87,7 +91,8 @@ pub enum AlterPartitionError {
     /// The topic has no such partition.
     #[error("the topic has no such partition")]
     UnknownPartition,
-    /// The request has a newer leader epoch or partition epoch than this controller knows, so another controller may have been elected.
+    /// The request has a newer leader epoch or partition epoch than this controller knows, so
+    /// another controller may have been elected.
     #[error(
         "the request has a newer epoch than this controller knows, so another controller may have been elected"
     )]
@@ -113,10 +118,12 @@ pub enum AlterPartitionError {
     /// The proposed ISR does not contain the leader.
     #[error("the ISR lacks the leader")]
     WithoutLeader,
-    /// The recovery state is unknown, or conflicts with the proposed ISR or the partition's current state.
+    /// The recovery state is unknown, or conflicts with the proposed ISR or the partition's current
+    /// state.
     #[error("the partition can't have this recovery state")]
     RecoveryState,
-    /// A broker in the proposed ISR is not eligible, for example because it is fenced, has restarted, or has an offline data directory.
+    /// A broker in the proposed ISR is not eligible, for example because it is fenced, has
+    /// restarted, or has an offline data directory.
     #[error("broker {broker} is not eligible to join the ISR")]
     IneligibleReplica {
         /// The first ineligible broker in the proposed ISR.
@@ -125,7 +132,8 @@ pub enum AlterPartitionError {
     /// The request names the partition twice.
     #[error("the request names the partition twice")]
     Duplicate,
-    /// This partition was skipped, because the request has already produced `RECORDS_PER_STEP_MAX` metadata records.
+    /// This partition was skipped, because the request has already produced `RECORDS_PER_STEP_MAX`
+    /// metadata records.
     #[error("the request changes too many partitions at once")]
     NotAttempted,
     /// The change was applied, and as a result the sender no longer leads the partition.

@@ -1,4 +1,5 @@
-//! The commands that change users, ACLs and quotas. The request handlers have already done all checks that need no metadata.
+//! The commands that change users, ACLs and quotas. The request handlers have already done all
+//! checks that need no metadata.
 
 use ottla_metadata::credential::{Credential, ScramHash};
 use ottla_metadata::feature::Feature;
@@ -8,11 +9,12 @@ use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
 #[derive(Clone, Debug, Default)]
 pub struct AlterCredentials {
     pub changes: Vec<CredentialChange>,
-    /// Whether the changes create the cluster's first administrator. Such changes are ignored if, for example, the cluster has had a first
-    /// administrator before. See `MetadataImage::obstacle_to_administrator`.
+    /// Whether the changes create the cluster's first administrator. Such changes are ignored if,
+    /// for example, the cluster has had a first administrator before. See
+    /// `MetadataImage::obstacle_to_administrator`.
     pub is_first_administrator: bool,
-    /// Whether the changes create the initial users from a node's environment variables. A cluster creates its initial users only once,
-    /// and existing users are not overwritten.
+    /// Whether the changes create the initial users from a node's environment variables. A cluster
+    /// creates its initial users only once, and existing users are not overwritten.
     pub are_first_users: bool,
 }
 

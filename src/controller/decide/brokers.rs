@@ -1,12 +1,17 @@
-//! Registers, fences, unfences, shuts down and unregisters brokers, and updates their partitions accordingly.
+//! Registers, fences, unfences, shuts down and unregisters brokers, and updates their partitions
+//! accordingly.
 //!
-//! - Broker epochs come from a counter in the image. A process that registers again keeps its epoch and state (KAFKA-16952).
-//! - A restarted broker gets a new epoch and starts fenced. The old process loses its leaderships and ISR memberships before the new
-//!   process is registered, or in the same log entry (KAFKA-18106).
-//! - A clean shutdown proves that a replica is complete only if the replica's directory is still present. A replica in a missing directory
-//!   leaves the ISR and the eligible leader replicas (ELR).
-//! - A change to many partitions is committed in several steps. Fencing writes the broker's new state in the last step, so that the
-//!   metadata never shows a fenced leader. Unfencing and controlled shutdown write the new state in the first step.
+//! - Broker epochs come from a counter in the image. A process that registers again keeps its epoch
+//!   and state (KAFKA-16952).
+//! - A restarted broker gets a new epoch and starts fenced. The old process loses its leaderships
+//!   and ISR memberships before the new process is registered, or in the same log entry
+//!   (KAFKA-18106).
+//! - A clean shutdown proves that a replica is complete only if the replica's directory is still
+//!   present. A replica in a missing directory leaves the ISR and the eligible leader replicas
+//!   (ELR).
+//! - A change to many partitions is committed in several steps. Fencing writes the broker's new
+//!   state in the last step, so that the metadata never shows a fenced leader. Unfencing and
+//!   controlled shutdown write the new state in the first step.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -21,7 +26,8 @@ use crate::command::{BrokerState, ChangeBroker, ChangeBrokerError, RegisterBroke
 use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings, features};
 
-/// Returns the broker's registration. Fails if the broker is not registered, or if `given` is not its current broker epoch.
+/// Returns the broker's registration. Fails if the broker is not registered, or if `given` is not
+/// its current broker epoch.
 pub(super) fn registration_if_epoch_current(
     image: &MetadataImage,
     broker: BrokerId,
@@ -40,7 +46,8 @@ pub(super) fn registration_if_epoch_current(
     }
 }
 
-/// Registers a broker's process. If the same process is already registered, updates the registration and keeps the broker epoch.
+/// Registers a broker's process. If the same process is already registered, updates the
+/// registration and keeps the broker epoch.
 pub(super) fn register(
     settings: &Settings,
     image: &MetadataImage,
@@ -56,7 +63,8 @@ pub(super) fn register(
             endpoints: command.endpoints.clone(),
             rack: command.rack.clone(),
             feature: command.feature,
-            // Keep the registered list of directories, because a failed directory must not come back online without a restart.
+            // Keep the registered list of directories, because a failed directory must not come
+            // back online without a restart.
             ..BrokerImage::clone(old)
         };
         let record = Record::BrokerRegistration(amended.to_record());
@@ -100,9 +108,9 @@ pub(super) fn register(
 
 /// Determines whether a restarted broker's replica of `partition` may have lost records.
 ///
-/// At a clean shutdown, a broker saves its epoch, and later reports it as `previous_epoch`. If that is the epoch of the `old` registration,
-/// the logs were flushed. Even so, a replica is not trusted if its directory is now missing, because the broker may create an empty log
-/// in its place.
+/// At a clean shutdown, a broker saves its epoch, and later reports it as `previous_epoch`. If that
+/// is the epoch of the `old` registration, the logs were flushed. Even so, a replica is not trusted
+/// if its directory is now missing, because the broker may create an empty log in its place.
 fn replica_integrity_after_restart(
     old: Option<&Arc<BrokerImage>>,
     command: &RegisterBroker,
@@ -121,8 +129,8 @@ fn replica_integrity_after_restart(
         return ReplicaIntegrity::Lost;
     }
     let is_proved = command.previous_epoch == Some(old.epoch);
-    // The metadata does not say which directory holds an unassigned or damaged replica. Such a replica can therefore be `Clean` only if
-    // the broker still has all its previous directories.
+    // The metadata does not say which directory holds an unassigned or damaged replica. Such a
+    // replica can therefore be `Clean` only if the broker still has all its previous directories.
     let is_unplaced = matches!(location, Location::Unassigned | Location::Damaged);
     if is_proved && ((is_unplaced && has_all) || is_there(&directory)) {
         ReplicaIntegrity::Clean
@@ -205,9 +213,11 @@ pub(super) fn change_broker_state(
     }
 }
 
-/// Fences a broker, which also ends its controlled shutdown. Removing the broker from all its ISRs can take several calls.
+/// Fences a broker, which also ends its controlled shutdown. Removing the broker from all its ISRs
+/// can take several calls.
 ///
-/// Returns the metadata records, and whether the fencing is complete. If not, the caller must commit the records and call again.
+/// Returns the metadata records, and whether the fencing is complete. If not, the caller must
+/// commit the records and call again.
 pub(super) fn fence(
     settings: &Settings,
     image: &MetadataImage,
@@ -225,8 +235,8 @@ pub(super) fn fence(
     (records, is_last)
 }
 
-/// Unfences a broker, and holds elections in its leaderless partitions. Where the broker is an eligible leader replica (ELR), it may also
-/// replace a leader whose log is damaged.
+/// Unfences a broker, and holds elections in its leaderless partitions. Where the broker is an
+/// eligible leader replica (ELR), it may also replace a leader whose log is damaged.
 pub(super) fn unfence(
     settings: &Settings,
     image: &MetadataImage,
@@ -240,7 +250,8 @@ pub(super) fn unfence(
         }));
     }
     let eligibility = LeaderEligibility::new(image).with_unfencing_broker(broker.id);
-    // This runs for each heartbeat of an unfenced broker, so scan the partitions only if some of them may need this broker as leader.
+    // This runs for each heartbeat of an unfenced broker, so scan the partitions only if some of
+    // them may need this broker as leader.
     let is_last = image.topics().load(broker.id).awaited == 0
         || update_matching_partitions(
             settings,
@@ -253,8 +264,8 @@ pub(super) fn unfence(
     (records, is_last)
 }
 
-/// Starts or continues a controlled shutdown, which moves the broker's leaderships to other replicas. Returns the metadata records of
-/// one step, and whether that step is the last.
+/// Starts or continues a controlled shutdown, which moves the broker's leaderships to other
+/// replicas. Returns the metadata records of one step, and whether that step is the last.
 pub(super) fn advance_controlled_shutdown(
     settings: &Settings,
     image: &MetadataImage,
@@ -306,21 +317,25 @@ pub(super) fn broker_change_record(
     Record::BrokerChange(change)
 }
 
-/// Whether a replica still has all its records after its broker has restarted or was unregistered. This decides whether it may lead.
+/// Whether a replica still has all its records after its broker has restarted or was unregistered.
+/// This decides whether it may lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReplicaIntegrity {
     /// The replica has lost no records, so it can stay eligible to lead.
     Clean,
     /// The replica may have lost acknowledged records, so it leaves both the ISR and the ELR.
     Unclean,
-    /// The broker started from an older copy of its data, so an unclean recovery must not assume that its log is complete.
+    /// The broker started from an older copy of its data, so an unclean recovery must not assume
+    /// that its log is complete.
     Restored,
-    /// The replica may have lost acknowledged records, as with `Unclean`. In addition, it is unknown which directory holds it, if any.
+    /// The replica may have lost acknowledged records, as with `Unclean`. In addition, it is
+    /// unknown which directory holds it, if any.
     Lost,
 }
 
-/// Removes a broker from its ISRs. The broker has lost no records, so its replicas can stay eligible to lead.
-/// This runs for every heartbeat of a fenced or stopping broker, so the scan of the partitions is skipped once the broker is in no ISR.
+/// Removes a broker from its ISRs. The broker has lost no records, so its replicas can stay
+/// eligible to lead. This runs for every heartbeat of a fenced or stopping broker, so the scan of
+/// the partitions is skipped once the broker is in no ISR.
 fn remove_from_isrs_keeping_eligibility(
     settings: &Settings,
     image: &MetadataImage,
@@ -340,8 +355,9 @@ fn remove_from_isrs_keeping_eligibility(
     (records, is_last)
 }
 
-/// Removes a broker from its ISRs and leaderships. `integrity` says for each partition whether the replica may have lost records.
-/// Returns the metadata records, and whether all partitions are done. If not, the caller must commit the records and call again.
+/// Removes a broker from its ISRs and leaderships. `integrity` says for each partition whether the
+/// replica may have lost records. Returns the metadata records, and whether all partitions are
+/// done. If not, the caller must commit the records and call again.
 fn remove_from_isrs(
     settings: &Settings,
     image: &MetadataImage,
@@ -387,8 +403,9 @@ fn remove_from_isrs(
     (records, is_last)
 }
 
-/// Applies `update` to each partition that `is_concerned` selects, and appends the resulting records. Returns false if `records` reached
-/// `RECORDS_PER_STEP_MAX` before all partitions were done. Partitions that do not change produce no record.
+/// Applies `update` to each partition that `is_concerned` selects, and appends the resulting
+/// records. Returns false if `records` reached `RECORDS_PER_STEP_MAX` before all partitions were
+/// done. Partitions that do not change produce no record.
 pub(super) fn update_matching_partitions(
     settings: &Settings,
     image: &MetadataImage,
@@ -398,7 +415,8 @@ pub(super) fn update_matching_partitions(
     update: impl Fn(&mut PartitionUpdate<'_>),
 ) -> bool {
     for topic in image.topics().iter() {
-        // Resolve the topic's config only if one of its partitions matches. Resolving a config costs more than scanning many partitions.
+        // Resolve the topic's config only if one of its partitions matches. Resolving a config
+        // costs more than scanning many partitions.
         let config = OnceCell::new();
         for (index, partition) in topic.partitions().filter(|(_, each)| is_concerned(each)) {
             let (min_insync, is_unclean_allowed) = *config.get_or_init(|| {

@@ -1,7 +1,9 @@
-//! Removes unresponsive followers from ISRs, sidelines unhealthy brokers, and records the nodes' settings and syncs (decision 0044).
+//! Removes unresponsive followers from ISRs, sidelines unhealthy brokers, and records the nodes'
+//! settings and syncs (decision 0044).
 //!
-//! To *sideline* a broker is to mark it as unhealthy, and to remove it from leaderships and ISRs where that is safe. The removal may take
-//! several steps. The mark is written in the first step, so that no leader adds the broker back to an ISR between two steps.
+//! To *sideline* a broker is to mark it as unhealthy, and to remove it from leaderships and ISRs
+//! where that is safe. The removal may take several steps. The mark is written in the first step,
+//! so that no leader adds the broker back to an ISR between two steps.
 
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{Ailment, BrokerImage, Condition};
@@ -52,7 +54,8 @@ pub(super) fn handle_checkup(
 fn record_syncs(image: &MetadataImage, brokers: &[BrokerId]) -> Vec<Record> {
     let mut records = Vec::new();
     for topic in image.topics_inheriting_durability() {
-        // A sync does not bring back what a crash has taken, so an election must still compare such a log with the others.
+        // A sync does not bring back what a crash has taken, so an election must still compare such
+        // a log with the others.
         let crashed: Vec<_> = topic
             .partitions()
             .flat_map(|(_, it)| uncleanly_restarted_replicas(it))
@@ -70,8 +73,9 @@ fn record_syncs(image: &MetadataImage, brokers: &[BrokerId]) -> Vec<Record> {
     records
 }
 
-/// Removes the unresponsive broker `silent` from the ISRs in which it is a follower, but shrinks no ISR below its minimum size.
-/// The broker keeps its leaderships until its session expires, because it may still be acknowledging records that no other replica has.
+/// Removes the unresponsive broker `silent` from the ISRs in which it is a follower, but shrinks no
+/// ISR below its minimum size. The broker keeps its leaderships until its session expires, because
+/// it may still be acknowledging records that no other replica has.
 fn remove_silent_follower(
     settings: &Settings,
     image: &MetadataImage,
@@ -89,10 +93,11 @@ fn remove_silent_follower(
     (records, is_last)
 }
 
-/// Marks a broker as unhealthy, and takes it out of leaderships and ISRs where that is safe. If `ailment` is `None`, removes the mark.
+/// Marks a broker as unhealthy, and takes it out of leaderships and ISRs where that is safe. If
+/// `ailment` is `None`, removes the mark.
 ///
-/// Returns the metadata records to commit, and the value for `Decision::is_last`. Returns `None` if marking the broker would leave too
-/// few healthy brokers.
+/// Returns the metadata records to commit, and the value for `Decision::is_last`. Returns `None` if
+/// marking the broker would leave too few healthy brokers.
 fn set_broker_health(
     settings: &Settings,
     image: &MetadataImage,
@@ -105,8 +110,9 @@ fn set_broker_health(
         let others = image.brokers().iter().filter(|other| other.id != id);
         let (sick, well): (Vec<_>, Vec<_>) =
             others.partition(|other| image.ailment(other.id).is_some());
-        // Only a minority of the brokers may be marked as unhealthy. As an exception, one broker of a two-broker cluster may be marked.
-        // That broker loses its leaderships but stays in its ISRs, because the mark never shrinks an ISR below two members.
+        // Only a minority of the brokers may be marked as unhealthy. As an exception, one broker of
+        // a two-broker cluster may be marked. That broker loses its leaderships but stays in its
+        // ISRs, because the mark never shrinks an ISR below two members.
         let is_minority = sick.len() + 1 < well.len() || (sick.is_empty() && !well.is_empty());
         if ailment.is_some() && !is_minority {
             return None;
@@ -121,7 +127,8 @@ fn set_broker_health(
         );
     }
     let mut after = image.clone();
-    // Ignoring an error is safe: the controller checks again that the records apply before it commits them.
+    // Ignoring an error is safe: the controller checks again that the records apply before it
+    // commits them.
     let _ = after.apply_records(&records);
     let is_last = after.topics().load(id).in_sync == 0
         || update_matching_partitions(

@@ -1,9 +1,13 @@
-//! Validates and changes dynamic configs. Each resource in a request succeeds or fails independently.
+//! Validates and changes dynamic configs. Each resource in a request succeeds or fails
+//! independently.
 //!
-//! - Values are validated and normalised before they are stored. An unchanged value produces no record.
-//! - Changing a setting that affects elections also updates the affected partitions, in several commits if necessary.
-//! - The new value is written in the last commit. The reason is that a lower `min.insync.replicas` lets leaders acknowledge records that
-//!   the eligible leader replicas (ELR) lack. These replicas must therefore leave the ELR before the new value takes effect.
+//! - Values are validated and normalised before they are stored. An unchanged value produces no
+//!   record.
+//! - Changing a setting that affects elections also updates the affected partitions, in several
+//!   commits if necessary.
+//! - The new value is written in the last commit. The reason is that a lower `min.insync.replicas`
+//!   lets leaders acknowledge records that the eligible leader replicas (ELR) lack. These replicas
+//!   must therefore leave the ELR before the new value takes effect.
 
 use std::sync::Arc;
 
@@ -78,7 +82,8 @@ pub(super) fn alter(
     }
     if records.iter().any(is_election_config_change) {
         let mut after = image.clone();
-        // Ignoring an error is safe: these records were just validated, and the controller checks them again before it commits them.
+        // Ignoring an error is safe: these records were just validated, and the controller checks
+        // them again before it commits them.
         let _ = after.apply_records(&records);
         let (changes, is_all) = on_election_config_change(settings, &after);
         if !is_all {
@@ -97,8 +102,9 @@ fn is_election_config_change(record: &Record) -> bool {
     matches!(record, Record::Config { key, .. } if key == MIN_INSYNC_REPLICAS || key == UNCLEAN_ELECTION_KEY)
 }
 
-/// After a config change, updates the eligible leader replicas (ELR) and retries the elections of leaderless partitions.
-/// Returns the metadata records, and whether all partitions are done. If not, the caller must commit the records and call again.
+/// After a config change, updates the eligible leader replicas (ELR) and retries the elections of
+/// leaderless partitions. Returns the metadata records, and whether all partitions are done. If
+/// not, the caller must commit the records and call again.
 fn on_election_config_change(settings: &Settings, image: &MetadataImage) -> (Vec<Record>, bool) {
     let eligibility = LeaderEligibility::new(image);
     let mut changes = Vec::new();
@@ -146,8 +152,9 @@ fn alter_resource_configs(
                 .iter()
                 .map(|(key, value)| refuse_null_value(key, value.as_deref()))
                 .collect::<Result<_, _>>()?;
-            // A request that replaces all configs normally removes the keys that it omits. Keep the following keys anyway, because ottla
-            // sets them automatically and Kafka's tools do not know them.
+            // A request that replaces all configs normally removes the keys that it omits. Keep the
+            // following keys anyway, because ottla sets them automatically and Kafka's tools do not
+            // know them.
             for key in [
                 DELETED_TOPIC_RETENTION,
                 registry::ENABLE,
@@ -175,8 +182,9 @@ fn alter_resource_configs(
     new = match &resource {
         ConfigResource::Topic(id) => {
             let name = image.topics().by_id(*id).map_or("", |topic| topic.name());
-            // A tiered topic may inherit the default cleanup policy, and an earlier part of this request may have changed that default. In
-            // that case, check the topic against an image that includes the earlier changes.
+            // A tiered topic may inherit the default cleanup policy, and an earlier part of this
+            // request may have changed that default. In that case, check the topic against an image
+            // that includes the earlier changes.
             let changes_default = |record: &Record| matches!(record, Record::Config { key, .. } if key == LOG_CLEANUP_POLICY);
             let after = (is_tiered_with_default_cleanup_policy(&new)
                 && earlier.iter().any(changes_default))
@@ -188,7 +196,8 @@ fn alter_resource_configs(
             validated_topic_configs(settings, after.as_ref().unwrap_or(image), name, &old, &new)?
         }
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
-            // Keep any existing values of these keys, because they hold internal state that clients must not change.
+            // Keep any existing values of these keys, because they hold internal state that clients
+            // must not change.
             for key in [CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS] {
                 new.extend(old.get(key).map(|value| (key.to_owned(), value.clone())));
             }
@@ -271,8 +280,9 @@ fn alter_resource_configs(
     Ok(facts)
 }
 
-/// Refuses to make a partition wait for the disk while it waits for an election. The controller would take a crashed replica's log for
-/// synced, and elect it without hearing from the replicas that have the rest.
+/// Refuses to make a partition wait for the disk while it waits for an election. The controller
+/// would take a crashed replica's log for synced, and elect it without hearing from the replicas
+/// that have the rest.
 fn check_no_election_trusts_unsynced_logs(
     settings: &Settings,
     image: &MetadataImage,
@@ -301,14 +311,16 @@ fn check_no_election_trusts_unsynced_logs(
     Ok(())
 }
 
-/// Whether a topic without its own `cleanup.policy` is compacted. That requires all brokers to default to compaction (decision 0045).
+/// Whether a topic without its own `cleanup.policy` is compacted. That requires all brokers to
+/// default to compaction (decision 0045).
 fn compacts_by_default(image: &MetadataImage) -> bool {
     let compacts = |policy: &str| list_items(policy).contains(&"compact");
     agreement::values(image, LOG_CLEANUP_POLICY)
         .map(|(_, policy)| compacts(policy))
         .reduce(|all, one| all && one)
         .unwrap_or_else(|| {
-            // No node has published its static settings, as in a one-node cluster or at an older feature level. Use the dynamic configs.
+            // No node has published its static settings, as in a one-node cluster or at an older
+            // feature level. Use the dynamic configs.
             image
                 .brokers()
                 .iter()
@@ -329,7 +341,8 @@ fn is_tiered_with_default_cleanup_policy(overrides: &Overrides) -> bool {
     Tiering::is_enabled(overrides) && !overrides.contains_key(CLEANUP_POLICY)
 }
 
-/// Refuses a change of the default `log.cleanup.policy` if it would enable compaction for a tiered topic that uses this default.
+/// Refuses a change of the default `log.cleanup.policy` if it would enable compaction for a tiered
+/// topic that uses this default.
 fn check_no_tiered_topic_inherits_compaction(
     image: &MetadataImage,
     earlier: &[Record],
@@ -343,7 +356,8 @@ fn check_no_tiered_topic_inherits_compaction(
         return Ok(());
     }
     for topic in after.topics().iter_by_name() {
-        // Skip mirrored topics. Their mirror gives them the source topic's cleanup policy, whatever this cluster's default is.
+        // Skip mirrored topics. Their mirror gives them the source topic's cleanup policy, whatever
+        // this cluster's default is.
         let is_mirrored = after
             .mirrors()
             .writer_of(topic.id())
@@ -450,8 +464,8 @@ fn resolve_resource(
             let broker = name.parse().ok().and_then(BrokerId::from_wire);
             let broker =
                 broker.ok_or_else(|| AlterConfigsError::BrokerName { name: name.clone() })?;
-            // Also accept two kinds of nodes that are not registered as brokers: a decommissioned broker that still has configs, and a
-            // controller-only node.
+            // Also accept two kinds of nodes that are not registered as brokers: a decommissioned
+            // broker that still has configs, and a controller-only node.
             let is_known = image.brokers().find(broker).is_some()
                 || image.broker_overrides(broker).is_some()
                 || image.node(broker).is_some();
@@ -523,8 +537,9 @@ fn apply_incremental_ops(
     Ok(new)
 }
 
-/// Returns the list that an `APPEND` or `SUBTRACT` operation on the config `key` starts from: the resource's own value in `old`, or else
-/// the inherited value. Returns `None` if `key` does not support these operations.
+/// Returns the list that an `APPEND` or `SUBTRACT` operation on the config `key` starts from: the
+/// resource's own value in `old`, or else the inherited value. Returns `None` if `key` does not
+/// support these operations.
 fn effective_value_of_list_config(
     settings: &Settings,
     image: &MetadataImage,
@@ -543,14 +558,16 @@ fn effective_value_of_list_config(
             let entry: &TopicKey = topic_keys::find(key)?;
             (entry.key.kind, layers.topic_value(entry).0)
         }
-        // Without an override, treat `cordoned.log.dirs` as empty. The only static config known here is the controller's own, and that
-        // names the controller's directories, not those of the broker being configured.
+        // Without an override, treat `cordoned.log.dirs` as empty. The only static config known
+        // here is the controller's own, and that names the controller's directories, not those of
+        // the broker being configured.
         ConfigResource::Broker(_) if key == CORDONED_LOG_DIRS => (Kind::List, None),
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
             let entry = broker_keys::find(key)?;
             (entry.kind, layers.broker_value(&entry).0)
         }
-        // Groups have no list configs, and Kafka does not support appending to the configs of a client metrics subscription.
+        // Groups have no list configs, and Kafka does not support appending to the configs of a
+        // client metrics subscription.
         ConfigResource::Group(_) | ConfigResource::ClientMetrics(_) => return None,
     };
     (kind == Kind::List).then(|| {
@@ -560,7 +577,8 @@ fn effective_value_of_list_config(
     })
 }
 
-/// Validates `new`, which replaces `old` as the config overrides of the topic `name`. Returns `new` in normalised form.
+/// Validates `new`, which replaces `old` as the config overrides of the topic `name`. Returns `new`
+/// in normalised form.
 pub(super) fn validated_topic_configs(
     settings: &Settings,
     image: &MetadataImage,
@@ -580,8 +598,8 @@ pub(super) fn validated_topic_configs(
     }
     let was_tiered = Tiering::is_enabled(old);
     if Tiering::is_enabled(&new) && !was_tiered {
-        // Tiering needs an object store. Either this node has `remote.storage.url`, or a broker has already recorded a store in the
-        // metadata.
+        // Tiering needs an object store. Either this node has `remote.storage.url`, or a broker has
+        // already recorded a store in the metadata.
         let url = settings.fixed.text(REMOTE_STORAGE_URL);
         if url.is_none_or(str::is_empty) && image.remote().store().is_none() {
             return Err(TopicConfigError::RemoteStorage);
@@ -611,7 +629,8 @@ pub(super) fn validated_topic_configs(
         ..Layers::of_static(&settings.fixed)
     };
     Tiering::check(&layers, was_tiered)?;
-    // `Tiering::check` used the controller's default cleanup policy. The brokers' default may differ, so check that too.
+    // `Tiering::check` used the controller's default cleanup policy. The brokers' default may
+    // differ, so check that too.
     if is_tiered_with_default_cleanup_policy(&new)
         && !is_tiered_with_default_cleanup_policy(old)
         && compacts_by_default(image)
@@ -621,7 +640,8 @@ pub(super) fn validated_topic_configs(
     Ok(new)
 }
 
-/// Validates `new`, which replaces `old` as the config overrides of `resource`. Returns `new` in normalised form.
+/// Validates `new`, which replaces `old` as the config overrides of `resource`. Returns `new` in
+/// normalised form.
 fn validated_broker_configs(
     resource: &ConfigResource,
     old: &Overrides,
@@ -639,7 +659,8 @@ fn validated_broker_configs(
             if !is_one_broker {
                 return Err(AlterConfigsError::OnlyPerBroker { key: name.clone() });
             }
-            // The target broker has already validated this keystore or truststore setting, because only that broker can read the files.
+            // The target broker has already validated this keystore or truststore setting, because
+            // only that broker can read the files.
             checked.insert(name.clone(), value.clone());
             continue;
         }
@@ -675,8 +696,9 @@ fn validated_broker_configs(
     Ok(checked)
 }
 
-/// Refuses broker configs that conflict with each other. The check uses this node's static configuration, because the controller does not
-/// know the full static configuration of other nodes.
+/// Refuses broker configs that conflict with each other. The check uses this node's static
+/// configuration, because the controller does not know the full static configuration of other
+/// nodes.
 fn check_broker_config_conflicts(
     settings: &Settings,
     image: &MetadataImage,

@@ -1,10 +1,12 @@
 //! Records which directories hold a broker's replicas, as reported by that broker.
 //!
 //! - Each partition succeeds or fails independently. A broker can safely repeat a report.
-//! - A replica that is reported in an offline directory loses its ISR membership and its leadership in the same record. A damaged replica
-//!   is the exception: it keeps both if no intact replica can lead.
-//! - An out-of-sync replica whose previous directory is offline counts as a new copy, and does not inherit the old copy's eligibility to
-//!   lead. If the previous directory is still online, the log has merely moved and has all its records.
+//! - A replica that is reported in an offline directory loses its ISR membership and its leadership
+//!   in the same record. A damaged replica is the exception: it keeps both if no intact replica can
+//!   lead.
+//! - An out-of-sync replica whose previous directory is offline counts as a new copy, and does not
+//!   inherit the old copy's eligibility to lead. If the previous directory is still online, the log
+//!   has merely moved and has all its records.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +68,8 @@ impl DirectoryAssigner<'_> {
         id: TopicId,
         partition: i32,
     ) -> Result<(), AssignReplicaError> {
-        // Refuse a repeated partition. Both changes would be based on the same metadata, and would get the same partition epoch.
+        // Refuse a repeated partition. Both changes would be based on the same metadata, and would
+        // get the same partition epoch.
         if !self.seen.insert((id, partition)) {
             return Err(AssignReplicaError::Duplicate);
         }
@@ -91,7 +94,8 @@ impl DirectoryAssigner<'_> {
         Ok(())
     }
 
-    /// Moves the replica from the directory `known` to `directory`, and updates the ISR and the ELRs to match.
+    /// Moves the replica from the directory `known` to `directory`, and updates the ISR and the
+    /// ELRs to match.
     fn on_directory_reported(
         &self,
         update: &mut PartitionUpdate<'_>,
@@ -104,8 +108,9 @@ impl DirectoryAssigner<'_> {
         let to = Location::of(directory);
         let was_elsewhere =
             from == Location::Directory && known != directory && !self.broker.is_online(known);
-        // Remove an out-of-sync replica from the ELRs if it was in an offline directory and is now reported elsewhere. It then has a new
-        // log, which may lack records. Do not do this if it is reported as lost, because its old directory may yet come back.
+        // Remove an out-of-sync replica from the ELRs if it was in an offline directory and is now
+        // reported elsewhere. It then has a new log, which may lack records. Do not do this if it
+        // is reported as lost, because its old directory may yet come back.
         if was_elsewhere && to != Location::Lost && !partition.isr.contains(&id) {
             update.remove_from_isr_and_all_elrs(id);
         }
@@ -119,7 +124,8 @@ impl DirectoryAssigner<'_> {
     }
 }
 
-/// Whether the id is one of the reserved values with which a broker reports a lost or damaged replica.
+/// Whether the id is one of the reserved values with which a broker reports a lost or damaged
+/// replica.
 fn is_lost_or_damaged(directory: DirectoryId) -> bool {
     matches!(Location::of(directory), Location::Lost | Location::Damaged)
 }

@@ -1,9 +1,10 @@
-//! Records which of a broker's data directories are full or cordoned (closed to new replicas). If a partition's leader is in a full
-//! directory, moves the leadership to a replica that has free space.
+//! Records which of a broker's data directories are full or cordoned (closed to new replicas). If a
+//! partition's leader is in a full directory, moves the leadership to a replica that has free
+//! space.
 //!
-//! Moving the leaderships may take several commits, and only the last commit stores the directory states that the broker reported. If the
-//! controller fails halfway, the broker's next heartbeat therefore still differs from the metadata, and the next controller
-//! finishes the work.
+//! Moving the leaderships may take several commits, and only the last commit stores the directory
+//! states that the broker reported. If the controller fails halfway, the broker's next heartbeat
+//! therefore still differs from the metadata, and the next controller finishes the work.
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::feature::Feature;
@@ -31,7 +32,8 @@ pub(super) fn record_directory_states(
     }
     let report = [states.to_record(*broker)];
     let mut after = image.clone();
-    // Ignoring an error is safe: the controller checks again that the records apply before it commits them.
+    // Ignoring an error is safe: the controller checks again that the records apply before it
+    // commits them.
     let _ = after.apply_records(&report);
     let mut records = Vec::new();
     let is_last = update_matching_partitions(

@@ -1,7 +1,9 @@
-//! The controller's random number generator. The caller seeds it and passes it to `decide`, so that `decide` itself is deterministic.
+//! The controller's random number generator. The caller seeds it and passes it to `decide`, so that
+//! `decide` itself is deterministic.
 //!
-//! A seed produces the same sequence in every build. Random choices are stored in records, so applying the log needs no randomness. The
-//! algorithm is xoshiro256**, which is not suitable for secrets.
+//! A seed produces the same sequence in every build. Random choices are stored in records, so
+//! applying the log needs no randomness. The algorithm is xoshiro256**, which is not suitable for
+//! secrets.
 
 /// A seeded pseudo-random number generator.
 #[derive(Clone, Debug)]
@@ -10,7 +12,8 @@ pub struct Draw {
 }
 
 impl Draw {
-    /// Creates a generator from `seed`. The controller uses one generator for each batch of commands.
+    /// Creates a generator from `seed`. The controller uses one generator for each batch of
+    /// commands.
     pub fn new(seed: u128) -> Self {
         #[expect(clippy::cast_possible_truncation, reason = "both halves are used")]
         let mut low = seed as u64;

@@ -1,12 +1,15 @@
-//! Holds the leader elections that clients request, and periodically moves leaderships back to the preferred replicas.
+//! Holds the leader elections that clients request, and periodically moves leaderships back to the
+//! preferred replicas.
 //!
-//! A partition's preferred replica is the first in its list of replicas. New partitions get their preferred replicas spread evenly over
-//! the brokers, but each broker failure moves leaderships to other replicas.
+//! A partition's preferred replica is the first in its list of replicas. New partitions get their
+//! preferred replicas spread evenly over the brokers, but each broker failure moves leaderships to
+//! other replicas.
 //!
-//! - A successful preferred election does not always change the leader at once, because the old leader first lets its followers catch up.
-//!   The caller has to wait for the new leader.
-//! - An operator can request an unclean election even if the topic's setting forbids it. From feature level 7 on, such an election may
-//!   have to compare the replicas' logs. The caller then queries the replicas, and the `recovery` module holds the election.
+//! - A successful preferred election does not always change the leader at once, because the old
+//!   leader first lets its followers catch up. The caller has to wait for the new leader.
+//! - An operator can request an unclean election even if the topic's setting forbids it. From
+//!   feature level 7 on, such an election may have to compare the replicas' logs. The caller then
+//!   queries the replicas, and the `recovery` module holds the election.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,8 +52,8 @@ pub(super) fn elect_leaders(
     Decision::last_step(elections.records, outcome)
 }
 
-/// Removes repeated topics and partitions, because two elections of one partition would get the same epoch (invariant M2).
-/// Keeps the order of the topics.
+/// Removes repeated topics and partitions, because two elections of one partition would get the
+/// same epoch (invariant M2). Keeps the order of the topics.
 fn dedup_topic_partitions(topics: &[(String, Vec<i32>)]) -> Vec<(&str, BTreeSet<i32>)> {
     let mut merged: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for (topic, partitions) in topics {
@@ -76,7 +79,8 @@ pub(super) fn run_periodic_balancing(
         records = super::growth::grow_topics(settings, image);
     }
     if !records.is_empty() {
-        // Commit the new assignments first. `is_last: false` makes the controller call this function again, to hold the elections.
+        // Commit the new assignments first. `is_last: false` makes the controller call this
+        // function again, to hold the elections.
         return Decision {
             records,
             outcome: (),
@@ -107,7 +111,8 @@ pub(super) fn run_periodic_balancing(
     }
 }
 
-/// Holds a preferred leader election in each partition whose preferred replica is on `broker` and is not the leader.
+/// Holds a preferred leader election in each partition whose preferred replica is on `broker` and
+/// is not the leader.
 pub(super) fn elect_broker_as_preferred_leader(
     settings: &Settings,
     image: &MetadataImage,
@@ -148,7 +153,8 @@ struct LeaderElector<'a> {
 }
 
 impl LeaderElector<'_> {
-    /// Holds an election in each of the topic's partitions that needs one. Returns `None` if no partition needs an election.
+    /// Holds an election in each of the topic's partitions that needs one. Returns `None` if no
+    /// partition needs an election.
     fn hold_needed_elections_in_topic(&mut self, topic: &TopicImage) -> Option<TopicElections> {
         let partitions = topic.partitions().filter_map(|(index, partition)| {
             let result = self.elect_partition_leader(topic, index, partition);

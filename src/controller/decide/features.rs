@@ -1,8 +1,10 @@
-//! Sets the cluster's feature level. The level restricts the cluster to the formats and records that every node understands.
+//! Sets the cluster's feature level. The level restricts the cluster to the formats and records
+//! that every node understands.
 //!
-//! - A new cluster has no level until all of its initial nodes have registered, and writes the oldest format until then. It then takes the
-//!   highest level that all of those nodes support.
-//! - After that, only an operator changes the level. Every registered broker must support the new level, even if it is down.
+//! - A new cluster has no level until all of its initial nodes have registered, and writes the
+//!   oldest format until then. It then takes the highest level that all of those nodes support.
+//! - After that, only an operator changes the level. Every registered broker must support the new
+//!   level, even if it is down.
 
 mod downgrade;
 
@@ -19,10 +21,12 @@ use crate::command::{
 };
 use crate::decide::{Decision, Settings};
 
-/// Returns the record that sets a new cluster's feature level to the highest level that all its initial nodes support. Returns `None`
-/// if a level is already set, or if some initial nodes are still missing.
+/// Returns the record that sets a new cluster's feature level to the highest level that all its
+/// initial nodes support. Returns `None` if a level is already set, or if some initial nodes are
+/// still missing.
 ///
-/// The registered brokers are taken from `image`. `nodes` gives the other known nodes, each with its highest supported level.
+/// The registered brokers are taken from `image`. `nodes` gives the other known nodes, each with
+/// its highest supported level.
 pub(super) fn initial_level_record(
     settings: &Settings,
     image: &MetadataImage,
@@ -38,12 +42,15 @@ pub(super) fn initial_level_record(
     is_complete.then(|| feature_level_record(nodes.into_values().fold(FEATURE_MAX, u16::min)))
 }
 
-/// If `records` raises the feature level so that one of the following features becomes available, adds a record that switches the
-/// feature off:
-/// - restorable topic deletion, because deleting a topic must still free disk space after an upgrade;
-/// - the schema registry and producing over HTTP, because an upgrade must not give clients a new way to write.
+/// If `records` raises the feature level so that one of the following features becomes available,
+/// adds a record that switches the feature off:
+/// - restorable topic deletion, because deleting a topic must still free disk space after an
+///   upgrade;
+/// - the schema registry and producing over HTTP, because an upgrade must not give clients a new
+///   way to write.
 ///
-/// A feature is left alone if it has a cluster-wide setting, or if this node's static config enables it.
+/// A feature is left alone if it has a cluster-wide setting, or if this node's static config
+/// enables it.
 pub(super) fn disable_new_features_on_upgrade(
     settings: &Settings,
     image: &MetadataImage,
@@ -58,8 +65,8 @@ pub(super) fn disable_new_features_on_upgrade(
             Record::FeatureLevel { name, level } => name == FEATURE && feature.exists_at(*level),
             _ => false,
         };
-        // Write the cluster-wide setting even if this node's static config already says `false` or `off`, because that config does not
-        // disable the feature on the other nodes.
+        // Write the cluster-wide setting even if this node's static config already says `false` or
+        // `off`, because that config does not disable the feature on the other nodes.
         let is_on = |value: &str| !["false", "off"].contains(&value);
         let is_chosen = settings.fixed.text(key).is_some_and(is_on)
             || image

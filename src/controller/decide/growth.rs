@@ -1,6 +1,8 @@
-//! Adds replicas to the internal topics that were created before enough brokers had joined the cluster.
+//! Adds replicas to the internal topics that were created before enough brokers had joined the
+//! cluster.
 //!
-//! A topic gains replicas only if its replication factor was not set explicitly, and only until an operator changes that factor.
+//! A topic gains replicas only if its replication factor was not set explicitly, and only until an
+//! operator changes that factor.
 
 use ottla_config::{agreement, broker_keys};
 use ottla_metadata::feature::Feature;
@@ -14,10 +16,12 @@ use crate::command::NewTopic;
 
 const TARGET_REPLICA_COUNT: usize = 3;
 
-/// Returns the record that makes the controller add replicas to a new topic as brokers join, or `None` if the topic does not qualify.
+/// Returns the record that makes the controller add replicas to a new topic as brokers join, or
+/// `None` if the topic does not qualify.
 ///
-/// Only internal topics and the schema registry's topic qualify, and only if neither the request nor the configuration specifies a
-/// replication factor. `factor` is the number of replicas with which the topic starts.
+/// Only internal topics and the schema registry's topic qualify, and only if neither the request
+/// nor the configuration specifies a replication factor. `factor` is the number of replicas with
+/// which the topic starts.
 pub(super) fn build_enable_growth_record(
     settings: &Settings,
     image: &MetadataImage,
@@ -50,8 +54,9 @@ pub(super) fn build_disable_growth_record(topic: TopicId) -> Record {
     .into()
 }
 
-/// Raises the replication factor of the topics in `image.growing_topics()`. A partition with too few replicas gets a reassignment that
-/// adds one replica. A topic is taken off that list once all its partitions have at least `TARGET_REPLICA_COUNT` replicas.
+/// Raises the replication factor of the topics in `image.growing_topics()`. A partition with too
+/// few replicas gets a reassignment that adds one replica. A topic is taken off that list once all
+/// its partitions have at least `TARGET_REPLICA_COUNT` replicas.
 pub(super) fn grow_topics(settings: &Settings, image: &MetadataImage) -> Vec<Record> {
     let takes_replicas = |it: &&BrokerImage| {
         it.is_active()
@@ -79,7 +84,8 @@ pub(super) fn grow_topics(settings: &Settings, image: &MetadataImage) -> Vec<Rec
         };
         let wanted = wanted_replication_factor(image, topic);
         for (turn, (index, partition)) in topic.partitions().enumerate() {
-            // Skip partitions with a replica on a broker that is being decommissioned, because moving that replica has priority.
+            // Skip partitions with a replica on a broker that is being decommissioned, because
+            // moving that replica has priority.
             let stays = |id: &BrokerId| image.assignments(*id) != Assignments::Nothing;
             if partition.replicas.len() >= wanted
                 || partition.is_reassigning()
@@ -107,8 +113,8 @@ pub(super) fn grow_topics(settings: &Settings, image: &MetadataImage) -> Vec<Rec
     records
 }
 
-/// The replication factor to which the topic should grow. Returns 0 until all active brokers have reported their static settings,
-/// because one of those settings may ask for fewer replicas.
+/// The replication factor to which the topic should grow. Returns 0 until all active brokers have
+/// reported their static settings, because one of those settings may ask for fewer replicas.
 fn wanted_replication_factor(image: &MetadataImage, topic: &TopicImage) -> usize {
     if image
         .brokers()

@@ -1,8 +1,11 @@
-//! Handles broker heartbeats. The broker's current state and the heartbeat's flags determine the broker's next state.
+//! Handles broker heartbeats. The broker's current state and the heartbeat's flags determine the
+//! broker's next state.
 //!
 //! - A heartbeat with an outdated broker epoch is refused and has no effect.
-//! - Newly failed directories are removed first, in a separate commit. The heartbeat is then evaluated again on the updated metadata.
-//! - A controlled shutdown normally completes once the broker leads no partition, and the active brokers have seen the leader changes.
+//! - Newly failed directories are removed first, in a separate commit. The heartbeat is then
+//!   evaluated again on the updated metadata.
+//! - A controlled shutdown normally completes once the broker leads no partition, and the active
+//!   brokers have seen the leader changes.
 
 use ottla_metadata::ids::{DIRECTORY_LOST, Location};
 use ottla_metadata::image::BrokerImage;
@@ -46,7 +49,8 @@ pub(super) fn handle_heartbeat(
     let next = next_state(image, broker, command, sessions);
     let (records, is_last) = match (current_state(broker), next) {
         (_, LifecycleState::Fenced | LifecycleState::ShutDown) => fence(settings, image, broker),
-        // Call `unfence` even for an unfenced broker. It finishes the elections that a previous controller left undone when it failed.
+        // Call `unfence` even for an unfenced broker. It finishes the elections that a previous
+        // controller left undone when it failed.
         (_, LifecycleState::Unfenced) => unfence(settings, image, broker),
         (_, LifecycleState::ControlledShutdown) => {
             advance_controlled_shutdown(settings, image, broker)
@@ -102,7 +106,8 @@ fn next_state(
         }
         LifecycleState::Unfenced if wants.wants_shut_down => LifecycleState::ShutDown,
         LifecycleState::Unfenced => LifecycleState::Unfenced,
-        // A broker that asks to be fenced is unable to serve requests, so it could never hand over its leaderships. Let it shut down now.
+        // A broker that asks to be fenced is unable to serve requests, so it could never hand over
+        // its leaderships. Let it shut down now.
         LifecycleState::ControlledShutdown if wants.wants_fence && leads() => {
             LifecycleState::ShutDown
         }
@@ -132,10 +137,12 @@ fn has_applied_own_registration(broker: &BrokerImage, applied: ImageVersion) -> 
     applied >= broker.registered_at
 }
 
-/// Removes the replicas in the `failed` directories from their ISRs, and then removes the directories from the broker's registration.
-/// If there are many replicas, the work takes several calls.
+/// Removes the replicas in the `failed` directories from their ISRs, and then removes the
+/// directories from the broker's registration. If there are many replicas, the work takes several
+/// calls.
 ///
-/// A replica whose directory is not known yet might be in a failed directory. It also leaves its ISR, and is marked as lost.
+/// A replica whose directory is not known yet might be in a failed directory. It also leaves its
+/// ISR, and is marked as lost.
 fn remove_failed_directories(
     settings: &Settings,
     image: &MetadataImage,

@@ -1,12 +1,17 @@
-//! Handles a leader's request to change ISRs. The checks run in the same order as in Kafka, and the first failure is returned.
+//! Handles a leader's request to change ISRs. The checks run in the same order as in Kafka, and the
+//! first failure is returned.
 //!
 //! - Each partition succeeds or fails independently.
-//! - The partition epoch prevents lost updates. A request must carry the current epoch, so only one of two concurrent changes succeeds.
-//! - A request that changes nothing produces no record, so a leader can safely retry after a lost response.
-//! - When the controller asks a leader to hand over its leadership, the leader agrees by proposing an ISR without itself.
-//! - When the controller refuses to add an ineligible replica to the ISR, it still raises the partition epoch, so that a delayed copy of
-//!   the request fails too. After the refusal, the leader commits records without waiting for that replica, so it would be unsafe to
-//!   accept the copy (invariant R4).
+//! - The partition epoch prevents lost updates. A request must carry the current epoch, so only one
+//!   of two concurrent changes succeeds.
+//! - A request that changes nothing produces no record, so a leader can safely retry after a lost
+//!   response.
+//! - When the controller asks a leader to hand over its leadership, the leader agrees by proposing
+//!   an ISR without itself.
+//! - When the controller refuses to add an ineligible replica to the ISR, it still raises the
+//!   partition epoch, so that a delayed copy of the request fails too. After the refusal, the
+//!   leader commits records without waiting for that replica, so it would be unsafe to accept the
+//!   copy (invariant R4).
 
 use std::collections::BTreeSet;
 
@@ -66,7 +71,8 @@ impl AlterPartitionHandler<'_> {
         id: TopicId,
         wanted: &AlterPartitionOne,
     ) -> Result<AlteredPartition, AlterPartitionError> {
-        // Refuse a repeated partition. Both changes would be based on the same metadata, and would get the same partition epoch.
+        // Refuse a repeated partition. Both changes would be based on the same metadata, and would
+        // get the same partition epoch.
         if !self.seen.insert((id, wanted.partition)) {
             return Err(AlterPartitionError::Duplicate);
         }
@@ -135,8 +141,9 @@ impl AlterPartitionHandler<'_> {
         Ok(())
     }
 
-    /// Checks that every proposed member may be in the ISR. In particular, a member's broker epoch in the request must be current or -1
-    /// (KIP-903). A joining replica's directory must be online, because the replica could not be elected otherwise.
+    /// Checks that every proposed member may be in the ISR. In particular, a member's broker epoch
+    /// in the request must be current or -1 (KIP-903). A joining replica's directory must be
+    /// online, because the replica could not be elected otherwise.
     fn check_members_are_eligible(
         &self,
         topic: TopicId,
@@ -152,8 +159,9 @@ impl AlterPartitionHandler<'_> {
                 let is_online = directory.is_some_and(|directory| found.is_online(directory))
                     || partition.isr.contains(&broker);
                 let is_seen = epoch == -1 || epoch == found.epoch.get();
-                // A leader that is handing over its leadership stays eligible even during its shutdown. It can then still shrink
-                // the ISR to drop a slow follower that delays the handover.
+                // A leader that is handing over its leadership stays eligible even during its
+                // shutdown. It can then still shrink the ISR to drop a slow follower that delays
+                // the handover.
                 let is_handing_over = broker == self.sender && partition.is_handing_over;
                 (found.is_active() || is_handing_over) && is_seen && is_online
             });
@@ -165,7 +173,8 @@ impl AlterPartitionHandler<'_> {
     }
 }
 
-/// Returns the proposed ISR, provided that it consists of distinct replicas and includes the leader.
+/// Returns the proposed ISR, provided that it consists of distinct replicas and includes the
+/// leader.
 fn validate_proposed_isr(
     partition: &PartitionImage,
     leader: BrokerId,
@@ -174,7 +183,8 @@ fn validate_proposed_isr(
     let mut isr = Vec::new();
     for (id, _) in &wanted.isr {
         let member = BrokerId::from_wire(*id).filter(|member| partition.has_replica(*member));
-        // The linear search is cheap even for a huge request, because `isr` never grows beyond the number of replicas.
+        // The linear search is cheap even for a huge request, because `isr` never grows beyond the
+        // number of replicas.
         let member = member.filter(|member| !isr.contains(member));
         isr.push(member.ok_or(AlterPartitionError::NotReplicas)?);
     }

@@ -1,9 +1,12 @@
 //! Keeps, restores and purges deleted topics (decision 0032).
 //!
-//! - A deleted topic stays restorable for a while. During that time, broker restarts do not update its ISRs and ELRs.
-//! - After a restore, a former ISR or ELR member is therefore eligible to lead only if its broker has not restarted since the deletion.
-//!   The other members join the last known ELR, and the `recovery` module compares their logs.
-//! - The record that restores a topic is in the same log entry as the records that clear the topic's old leaders.
+//! - A deleted topic stays restorable for a while. During that time, broker restarts do not update
+//!   its ISRs and ELRs.
+//! - After a restore, a former ISR or ELR member is therefore eligible to lead only if its broker
+//!   has not restarted since the deletion. The other members join the last known ELR, and the
+//!   `recovery` module compares their logs.
+//! - The record that restores a topic is in the same log entry as the records that clear the
+//!   topic's old leaders.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,20 +27,25 @@ use crate::decide::partitions::PartitionUpdate;
 use crate::decide::topics::check_new_topic_name;
 use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings};
 
-/// After a topic is restored, the metadata keeps the record of its deletion, because transactions that were open at the deletion may
-/// not have ended yet. The record is kept for this long past the time at which the topic would have been purged. The value is four
-/// times the default of `transaction.max.timeout.ms`.
+/// After a topic is restored, the metadata keeps the record of its deletion, because transactions
+/// that were open at the deletion may not have ended yet. The record is kept for this long past the
+/// time at which the topic would have been purged. The value is four times the default of
+/// `transaction.max.timeout.ms`.
 const RESTORED_TOPIC_TRANSACTION_GRACE_PERIOD: Duration = Duration::from_hours(1);
-/// How long the metadata remembers that a topic was purged. A broker that is down for longer never learns of the purge. When that broker
-/// returns, it takes the topic's logs out of service instead of deleting them.
+/// How long the metadata remembers that a topic was purged. A broker that is down for longer never
+/// learns of the purge. When that broker returns, it takes the topic's logs out of service instead
+/// of deleting them.
 const PURGE_RECORD_RETENTION: Duration = Duration::from_hours(7 * 24);
-/// If the metadata remembers more purged topics than this, the oldest are forgotten early, provided that all brokers are running.
+/// If the metadata remembers more purged topics than this, the oldest are forgotten early, provided
+/// that all brokers are running.
 const PURGE_RECORDS_MAX: usize = 1000;
-/// The metadata remembers a purged topic for at least this long, so that the running brokers and their coordinators can clean up.
+/// The metadata remembers a purged topic for at least this long, so that the running brokers and
+/// their coordinators can clean up.
 const PURGE_RECORD_RETENTION_MIN: Duration = Duration::from_mins(5);
 
-/// Returns the record that deletes a topic but keeps it restorable, or `None` if the topic should be removed immediately.
-/// The topic stays restorable for the configured retention of deleted topics, or for `at_least` if that is longer.
+/// Returns the record that deletes a topic but keeps it restorable, or `None` if the topic should
+/// be removed immediately. The topic stays restorable for the configured retention of deleted
+/// topics, or for `at_least` if that is longer.
 pub(super) fn restorable_deletion_record(
     settings: &Settings,
     image: &MetadataImage,
@@ -64,10 +72,11 @@ pub(super) fn restorable_deletion_record(
     })
 }
 
-/// The metadata remember each topic deletion for a limited time. Returns the topics for which that time is over at `now`.
+/// The metadata remember each topic deletion for a limited time. Returns the topics for which that
+/// time is over at `now`.
 ///
-/// If such a topic can still be restored, the controller now purges it. If it was already purged or restored, the controller forgets the
-/// deletion.
+/// If such a topic can still be restored, the controller now purges it. If it was already purged or
+/// restored, the controller forgets the deletion.
 pub fn expired(image: &MetadataImage, now: WallMillis) -> impl Iterator<Item = TopicId> {
     let surplus = excess_purged_topic_ids(image, now);
     let expired = image.deletions().iter().filter(move |deletion| {
@@ -87,11 +96,14 @@ pub fn expired(image: &MetadataImage, now: WallMillis) -> impl Iterator<Item = T
     expired.map(|deletion| deletion.id)
 }
 
-/// Selects the purged (permanently deleted) topics that the metadata should forget early. If the metadata remembers more than
-/// `PURGE_RECORDS_MAX` of them, the oldest are forgotten, so that frequent deletions do not bloat the metadata.
+/// Selects the purged (permanently deleted) topics that the metadata should forget early. If the
+/// metadata remembers more than `PURGE_RECORDS_MAX` of them, the oldest are forgotten, so that
+/// frequent deletions do not bloat the metadata.
 ///
-/// - Nothing is forgotten early while a broker is down, because that broker must learn of all purges when it returns.
-/// - A purge of the schema registry's topic is never forgotten early. The registry must know of it to avoid reusing schema ids.
+/// - Nothing is forgotten early while a broker is down, because that broker must learn of all
+///   purges when it returns.
+/// - A purge of the schema registry's topic is never forgotten early. The registry must know of it
+///   to avoid reusing schema ids.
 fn excess_purged_topic_ids(image: &MetadataImage, now: WallMillis) -> BTreeSet<TopicId> {
     let are_all_running = image.brokers().iter().all(|broker| broker.is_active());
     if !are_all_running {
@@ -143,8 +155,9 @@ pub(super) fn alter_deleted_topics(
             marker,
         ))),
         AlterKeptTopics::MarkerWritten { id, producer_id } => {
-            // A deferred transaction marker is reported as written to the restored topic. Ignore the report if the topic has been deleted
-            // again, because the marker may then not have reached the topic's logs.
+            // A deferred transaction marker is reported as written to the restored topic. Ignore
+            // the report if the topic has been deleted again, because the marker may then not have
+            // reached the topic's logs.
             let deletion = image.deletions().find(*id).filter(|it| it.topic.is_none());
             let lacking = deletion.filter(|it| it.lacks_marker(*producer_id));
             Ok(Vec::from_iter(lacking.map(|_| Record::DeferredMarker {
@@ -160,8 +173,9 @@ pub(super) fn alter_deleted_topics(
     }
 }
 
-/// Returns the record that stores a transaction marker for a deleted topic. Only a producer's first marker after the deletion is stored,
-/// because the producer's later transactions wrote to a newer topic with the same name.
+/// Returns the record that stores a transaction marker for a deleted topic. Only a producer's first
+/// marker after the deletion is stored, because the producer's later transactions wrote to a newer
+/// topic with the same name.
 fn deferred_marker_record(
     image: &MetadataImage,
     id: TopicId,
@@ -219,8 +233,9 @@ fn restore_topic(
     if let Some(state) = image.mirrors().topic(id)
         && **kept.name() != *name
     {
-        // A topic that is restored under a new name is no longer a copy of the mirror's source topic. So clear `stops`, the list of its
-        // partitions that the mirror had stopped copying. Otherwise those stale entries could halt the whole mirror.
+        // A topic that is restored under a new name is no longer a copy of the mirror's source
+        // topic. So clear `stops`, the list of its partitions that the mirror had stopped copying.
+        // Otherwise those stale entries could halt the whole mirror.
         let mut renamed = (**state).clone();
         renamed.stops.clear();
         if renamed.is_read_only() && image.mirrors().is_standby(&renamed.mirror) {
@@ -231,14 +246,16 @@ fn restore_topic(
         }
     }
     let mut restored = image.clone();
-    // Ignoring an error is safe: the controller checks again that the records apply before it commits them.
+    // Ignoring an error is safe: the controller checks again that the records apply before it
+    // commits them.
     let _ = restored.apply_records(&records);
     if let Some(topic) = restored.topics().by_id(id) {
         let elections = topic.partitions().zip(kept.partitions());
         let elections = elections.filter_map(|((index, partition), (_, old))| {
             let mut update =
                 PartitionUpdate::with_topic_settings(settings, &restored, topic, partition);
-            // Prefer the leader from before the deletion, which has the longest log, and then the other members of the old ISR.
+            // Prefer the leader from before the deletion, which has the longest log, and then the
+            // other members of the old ISR.
             update.elect_first_eligible(old.leader.iter().chain(&old.isr).copied());
             update.build_records(id, index)
         });
@@ -247,8 +264,8 @@ fn restore_topic(
     Ok(records)
 }
 
-/// Returns the change that clears the leader and the ISR of a restored partition. The change also drops the replicas on brokers that have
-/// left the cluster. Returns `None` in these cases:
+/// Returns the change that clears the leader and the ISR of a restored partition. The change also
+/// drops the replicas on brokers that have left the cluster. Returns `None` in these cases:
 ///
 /// - No replica remains.
 /// - All members of the ISR, the ELR and the last known ELR have left.

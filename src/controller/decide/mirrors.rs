@@ -1,8 +1,10 @@
 //! Validates a broker's change to a mirror and turns it into records (decision 0037).
 //!
-//! - A change names the revision of the mirrors' metadata that the broker saw. It is refused if that revision is no longer current.
-//! - Invariant X2: a mirrored partition's leader epoch is above every leader epoch of the source partition. The leader epoch also rises
-//!   whenever the topic enters another `Phase`, for example when it is promoted (made writable).
+//! - A change names the revision of the mirrors' metadata that the broker saw. It is refused if
+//!   that revision is no longer current.
+//! - Invariant X2: a mirrored partition's leader epoch is above every leader epoch of the source
+//!   partition. The leader epoch also rises whenever the topic enters another `Phase`, for example
+//!   when it is promoted (made writable).
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -25,7 +27,8 @@ use crate::command::{
 };
 use crate::decide::{Decision, Draw, Settings, configs, kept, topics};
 
-/// A protected topic that a mirror deletes can be restored for at least this long, even if the cluster's own setting is shorter.
+/// A protected topic that a mirror deletes can be restored for at least this long, even if the
+/// cluster's own setting is shorter.
 const DELETED_TOPIC_RETENTION_MIN: Duration = Duration::from_hours(7 * 24);
 
 pub(super) fn update_mirror(
@@ -47,7 +50,8 @@ pub(super) fn update_mirror(
     Decision::last_step(plan.records, outcome)
 }
 
-/// Returns the records that stop mirrors from managing these ACLs, because an operator has created or deleted them locally.
+/// Returns the records that stop mirrors from managing these ACLs, because an operator has created
+/// or deleted them locally.
 pub(super) fn stop_mirroring_acls(image: &MetadataImage, acls: &BTreeSet<&Acl>) -> Vec<Record> {
     let mut records = Vec::new();
     for (name, mirror) in image.mirrors().iter() {
@@ -100,8 +104,9 @@ impl MirrorChangePlan<'_> {
         if !has_mirror && requires_existing_mirror(change) {
             return Err(MirrorError::Outdated);
         }
-        // Write the topics' states before the mirror's own state, because a large change spans several log entries. Otherwise the mirror
-        // could appear promoted (writable) while its topics are still read-only.
+        // Write the topics' states before the mirror's own state, because a large change spans
+        // several log entries. Otherwise the mirror could appear promoted (writable) while its
+        // topics are still read-only.
         for (id, state) in &change.states {
             self.transition_topic_state(*id, state)?;
         }
@@ -135,8 +140,9 @@ impl MirrorChangePlan<'_> {
 
     /// Adds the records for the mirror itself.
     ///
-    /// One change can both make the cluster a standby (`standing`) and clear its read-only flag (`site`). The records must come in that
-    /// order. Otherwise the cluster would be writable between the two.
+    /// One change can both make the cluster a standby (`standing`) and clear its read-only flag
+    /// (`site`). The records must come in that order. Otherwise the cluster would be writable
+    /// between the two.
     fn add_mirror_records(&mut self, change: &MirrorChange) {
         let name = self.name;
         let mut records = Vec::new();
@@ -167,7 +173,8 @@ impl MirrorChangePlan<'_> {
     }
 
     fn add_and_apply_records(&mut self, records: Vec<Record>) {
-        // Ignoring an error is safe: the controller checks again that the records apply before it commits them.
+        // Ignoring an error is safe: the controller checks again that the records apply before it
+        // commits them.
         let _ = self.image.apply_records(&records);
         self.records.extend(records);
     }
@@ -178,7 +185,8 @@ impl MirrorChangePlan<'_> {
             .saturating_sub(self.records.len())
     }
 
-    /// Deletes a local topic for the mirror. Unless the source has deleted it, it is protected, because its records may exist nowhere else.
+    /// Deletes a local topic for the mirror. Unless the source has deleted it, it is protected,
+    /// because its records may exist nowhere else.
     fn delete_topic(&mut self, id: [u8; 16], change: &MirrorChange) -> Result<(), MirrorError> {
         let topic = TopicId::from_wire(id).and_then(|id| self.image.topics().by_id(id));
         let topic = topic.ok_or(MirrorError::Outdated)?;
@@ -266,8 +274,8 @@ impl MirrorChangePlan<'_> {
         Ok(())
     }
 
-    /// Gives an existing local topic the source topic's partition count and settings. Also keeps the local leader epochs above the
-    /// source's.
+    /// Gives an existing local topic the source topic's partition count and settings. Also keeps
+    /// the local leader epochs above the source's.
     fn update_topic_from_source(
         &mut self,
         source: &SourceTopic,
@@ -295,8 +303,9 @@ impl MirrorChangePlan<'_> {
             (Some(state), None) => {
                 self.add_and_apply_records(vec![Record::of_mirrored_topic(id, state)]);
                 let leader_epoch = self.raise_leader_epochs(&topic, epoch)?;
-                // Invariant R9: record an unclean election. The local topic may have committed records that its new source never
-                // received, and followers may remove committed records from their logs only after an unclean election.
+                // Invariant R9: record an unclean election. The local topic may have committed
+                // records that its new source never received, and followers may remove committed
+                // records from their logs only after an unclean election.
                 let elections = topic
                     .partitions()
                     .map(|(index, _)| Record::UncleanElection {
@@ -389,7 +398,8 @@ impl MirrorChangePlan<'_> {
         Ok(())
     }
 
-    /// Raises all partitions of a topic to one new leader epoch, which is no lower than `least`. Returns that epoch.
+    /// Raises all partitions of a topic to one new leader epoch, which is no lower than `least`.
+    /// Returns that epoch.
     fn raise_leader_epochs(&mut self, topic: &TopicImage, least: i32) -> Result<i32, MirrorError> {
         let raised = epochs::raise_topic(topic, least);
         let (leader_epoch, changes) = raised.map_err(|error| topic_error(topic.name(), error))?;
@@ -397,8 +407,9 @@ impl MirrorChangePlan<'_> {
         Ok(leader_epoch)
     }
 
-    /// Removes the mirror. Its promoted topics, which clients can write to, keep their `MirroredTopic` state. That state is still needed to
-    /// distinguish the source cluster's producer ids from local ids.
+    /// Removes the mirror. Its promoted topics, which clients can write to, keep their
+    /// `MirroredTopic` state. That state is still needed to distinguish the source cluster's
+    /// producer ids from local ids.
     fn remove_mirror(&mut self) -> Result<(), MirrorError> {
         let mut records = Vec::new();
         for (id, state) in self.image.mirrors().topics_of(self.name) {
@@ -422,8 +433,9 @@ impl MirrorChangePlan<'_> {
     }
 }
 
-/// Whether the change can be made only to a mirror that exists. Some changes need no mirror: those to the state of the whole cluster
-/// (`Site`), such as making it read-only, and those to the states of topics whose mirror was deleted.
+/// Whether the change can be made only to a mirror that exists. Some changes need no mirror: those
+/// to the state of the whole cluster (`Site`), such as making it read-only, and those to the states
+/// of topics whose mirror was deleted.
 fn requires_existing_mirror(change: &MirrorChange) -> bool {
     change.is_removal
         || !change.topics.is_empty()
@@ -432,7 +444,8 @@ fn requires_existing_mirror(change: &MirrorChange) -> bool {
         || !change.standby.facts.is_empty()
 }
 
-/// A leader epoch for the local copy of `source`, above the source's epochs. Fails if the topic is internal, or if the epoch overflows.
+/// A leader epoch for the local copy of `source`, above the source's epochs. Fails if the topic is
+/// internal, or if the epoch overflows.
 fn leader_epoch_above_source_topic(source: &SourceTopic) -> Result<i32, MirrorError> {
     if is_internal(&source.name) {
         return Err(topic_error(

@@ -1,4 +1,5 @@
-//! Updates the nodes' roles and voting status. A `NodeRecord` that equals the default is not stored.
+//! Updates the nodes' roles and voting status. A `NodeRecord` that equals the default is not
+//! stored.
 
 use ottla_metadata::feature::Feature;
 use ottla_metadata::node::NodeRecord;
@@ -8,10 +9,12 @@ use ottla_metadata::{BrokerId, MetadataImage};
 use crate::command::{AlterNodes, NodeError};
 use crate::decide::{Decision, Settings, features};
 
-/// Automatically assigned node ids are higher than this, as in Kafka, so that they do not collide with ids that operators choose later.
+/// Automatically assigned node ids are higher than this, as in Kafka, so that they do not collide
+/// with ids that operators choose later.
 const MANUAL_NODE_ID_MAX: i32 = 1000;
 
-/// Handles an `AlterNodes` command. For `AlterNodes::Reserve`, the outcome holds the reserved node id.
+/// Handles an `AlterNodes` command. For `AlterNodes::Reserve`, the outcome holds the reserved node
+/// id.
 pub(super) fn alter_nodes(
     settings: &Settings,
     image: &MetadataImage,
@@ -82,7 +85,8 @@ fn node_description_records(
         {
             return Err(NodeError::HasReplicas(node));
         }
-        // The node is now only a controller. Remove any broker registration, or the node would be listed as a broker that is down.
+        // The node is now only a controller. Remove any broker registration, or the node would be
+        // listed as a broker that is down.
         records.extend(registration.map(|old| Record::BrokerRemoval {
             broker: node.get(),
             epoch: old.epoch.get(),
@@ -100,7 +104,8 @@ fn node_description_records(
     Ok(records)
 }
 
-/// Returns a node id higher than `above`, `MANUAL_NODE_ID_MAX` and the id of every known node, including decommissioned nodes.
+/// Returns a node id higher than `above`, `MANUAL_NODE_ID_MAX` and the id of every known node,
+/// including decommissioned nodes.
 fn next_unused_node_id(image: &MetadataImage, above: BrokerId) -> Option<BrokerId> {
     let brokers = image.brokers().iter().map(|broker| broker.id);
     let known = brokers

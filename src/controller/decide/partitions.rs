@@ -1,29 +1,35 @@
-//! Computes a change to one partition: its new ISR, eligible leader replicas (ELR), leader and epochs.
+//! Computes a change to one partition: its new ISR, eligible leader replicas (ELR), leader and
+//! epochs.
 //!
-//! A caller creates a `PartitionUpdate`, describes an event such as a broker leaving the ISR, and calls `build_records`. That method
-//! completes a reassignment if possible, updates the ELR, elects a leader and returns the records.
+//! A caller creates a `PartitionUpdate`, describes an event such as a broker leaving the ISR, and
+//! calls `build_records`. That method completes a reassignment if possible, updates the ELR, elects
+//! a leader and returns the records.
 //!
 //! Epochs:
 //!
-//! - An update that changes nothing produces no record. Every other update raises the partition epoch (invariant M2).
-//! - The leader epoch rises if the leader changes or is lost, or if a replica is removed. It also rises when added replicas start to count
-//!   for `min.insync.replicas`, because a leader that missed this change would commit records with too few copies.
+//! - An update that changes nothing produces no record. Every other update raises the partition
+//!   epoch (invariant M2).
+//! - The leader epoch rises if the leader changes or is lost, or if a replica is removed. It also
+//!   rises when added replicas start to count for `min.insync.replicas`, because a leader that
+//!   missed this change would commit records with too few copies.
 //!
 //! Elections:
 //!
-//! - The ELR holds the replicas that left the ISR without data loss while the ISR was below its minimum (KIP-966). The high watermark does
-//!   not advance in that state, so these replicas have all committed records and can lead. The ELR is always enabled in ottla.
+//! - The ELR holds the replicas that left the ISR without data loss while the ISR was below its
+//!   minimum (KIP-966). The high watermark does not advance in that state, so these replicas have
+//!   all committed records and can lead. The ELR is always enabled in ottla.
 //! - In a planned change, a running leader is replaced only with its consent: see [`handover`].
-//! - From feature level 7 on, the `recovery` module chooses the leader if a partition has several replicas and none of them is eligible.
+//! - From feature level 7 on, the `recovery` module chooses the leader if a partition has several
+//!   replicas and none of them is eligible.
 //!
 //! Unhealthy replicas:
 //!
-//! - A damaged replica leads only if no intact member of the ISR or the ELR can. While another replica leads, the damaged replica is in
-//!   neither set.
-//! - A replica on a full disk normally yields the leadership to an in-sync replica with free space. It also leaves the ISR, unless the
-//!   ISR would fall below its minimum (decision 0022).
-//! - A replica on a slow or poorly connected broker is treated similarly. In addition, it stays in the ISR if fewer than two members would
-//!   remain (decision 0044).
+//! - A damaged replica leads only if no intact member of the ISR or the ELR can. While another
+//!   replica leads, the damaged replica is in neither set.
+//! - A replica on a full disk normally yields the leadership to an in-sync replica with free space.
+//!   It also leaves the ISR, unless the ISR would fall below its minimum (decision 0022).
+//! - A replica on a slow or poorly connected broker is treated similarly. In addition, it stays in
+//!   the ISR if fewer than two members would remain (decision 0044).
 
 mod handover;
 
@@ -45,20 +51,25 @@ use handover::HandoverState;
 
 pub(super) use handover::PartitionRecords;
 
-/// Determines which replicas are able to lead. The broker must be active, and the replica's directory must be online.
+/// Determines which replicas are able to lead. The broker must be active, and the replica's
+/// directory must be online.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeaderEligibility<'a> {
     image: &'a MetadataImage,
-    /// A broker that is being unfenced. It counts as active, although the image does not show that yet.
+    /// A broker that is being unfenced. It counts as active, although the image does not show that
+    /// yet.
     unfencing: Option<BrokerId>,
-    /// A broker that counts as inactive regardless of the image, for example because it is being fenced.
+    /// A broker that counts as inactive regardless of the image, for example because it is being
+    /// fenced.
     leaving: Option<BrokerId>,
-    /// A broker in controlled shutdown. It counts as inactive, but keeps serving until it has handed over its partitions.
+    /// A broker in controlled shutdown. It counts as inactive, but keeps serving until it has
+    /// handed over its partitions.
     stopping: Option<BrokerId>,
 }
 
 impl<'a> LeaderEligibility<'a> {
-    /// Judges every broker by its state in `image`. The `with_` methods add exceptions for single brokers.
+    /// Judges every broker by its state in `image`. The `with_` methods add exceptions for single
+    /// brokers.
     pub(super) const fn new(image: &'a MetadataImage) -> Self {
         Self {
             image,
@@ -86,7 +97,8 @@ impl<'a> LeaderEligibility<'a> {
         self
     }
 
-    /// Whether the broker should get leaderships. A drained, decommissioned, slow or unreachable broker leads only as a last resort.
+    /// Whether the broker should get leaderships. A drained, decommissioned, slow or unreachable
+    /// broker leads only as a last resort.
     pub(super) fn should_get_leaderships(self, broker: BrokerId) -> bool {
         self.image.assignments(broker) == Assignments::All
             && self
@@ -100,7 +112,8 @@ impl<'a> LeaderEligibility<'a> {
         found.is_some_and(|(registration, directory)| registration.is_online(directory))
     }
 
-    /// Whether a replica can lead as a last resort. Its broker must be active, and its log must be online or merely damaged.
+    /// Whether a replica can lead as a last resort. Its broker must be active, and its log must be
+    /// online or merely damaged.
     pub(super) fn can_lead_as_last_resort(
         self,
         broker: BrokerId,
@@ -124,7 +137,8 @@ impl<'a> LeaderEligibility<'a> {
     }
 }
 
-/// A builder for a change to one partition. It holds the intended state, from which `build_records` derives the ELR and the leader.
+/// A builder for a change to one partition. It holds the intended state, from which `build_records`
+/// derives the ELR and the leader.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionUpdate<'a> {
     old: &'a PartitionImage,
@@ -137,9 +151,11 @@ pub(super) struct PartitionUpdate<'a> {
     removing: Vec<BrokerId>,
     leader: Option<BrokerId>,
     recovery_state: RecoveryState,
-    /// The replicas that this update marks as possibly lacking acknowledged records. They must not be in the ELR.
+    /// The replicas that this update marks as possibly lacking acknowledged records. They must not
+    /// be in the ELR.
     unclean: Vec<BrokerId>,
-    /// A replica to remove from the last known ELR, because its log may have been replaced or truncated since it was in sync.
+    /// A replica to remove from the last known ELR, because its log may have been replaced or
+    /// truncated since it was in sync.
     forgotten: Option<BrokerId>,
     /// The leader that an unclean recovery or an operator has chosen.
     appointed: Option<BrokerId>,
@@ -191,30 +207,34 @@ impl<'a> PartitionUpdate<'a> {
             moved: Vec::new(),
             min_insync_replicas,
             is_unclean_election_allowed,
-            // A pending leader handover may have been started by a preferred election. Keep preferring the first replica, or this update
-            // would cancel that handover.
+            // A pending leader handover may have been started by a preferred election. Keep
+            // preferring the first replica, or this update would cancel that handover.
             is_first_preferred: old.is_handing_over,
             handover: HandoverState::None,
         }
     }
 
-    /// Makes `build_records` try the preferred replica first, even if the partition has another leader.
+    /// Makes `build_records` try the preferred replica first, even if the partition has another
+    /// leader.
     pub(super) const fn request_preferred_election(&mut self) {
         self.is_first_preferred = true;
     }
 
-    /// Gives a leaderless partition a leader: the first of `brokers` that is eligible, active and online.
+    /// Gives a leaderless partition a leader: the first of `brokers` that is eligible, active and
+    /// online.
     pub(super) fn elect_first_eligible(&mut self, mut brokers: impl Iterator<Item = BrokerId>) {
         self.leader = brokers.find(|broker| self.is_electable(*broker));
     }
 
-    /// Removes a broker from the ISR. The broker has all records committed so far, so it may become an eligible leader replica (ELR).
+    /// Removes a broker from the ISR. The broker has all records committed so far, so it may become
+    /// an eligible leader replica (ELR).
     pub(super) fn remove_from_isr(&mut self, broker: BrokerId) {
         self.isr.retain(|member| *member != broker);
     }
 
-    /// Like [`Self::remove_from_isr`], but keeps the broker if the ISR would otherwise fall below `min.insync.replicas`.
-    /// With too small an ISR, `acks=all` writes would fail. With the broker kept, they wait for it instead.
+    /// Like [`Self::remove_from_isr`], but keeps the broker if the ISR would otherwise fall below
+    /// `min.insync.replicas`. With too small an ISR, `acks=all` writes would fail. With the broker
+    /// kept, they wait for it instead.
     pub(super) fn remove_from_isr_if_above_minimum(&mut self, broker: BrokerId) {
         if self.isr.len() > self.min_isr() {
             self.remove_from_isr(broker);
@@ -227,15 +247,17 @@ impl<'a> PartitionUpdate<'a> {
         self.remove_from_isr(broker);
     }
 
-    /// Removes a broker from the ISR, the ELR and the last known ELR, because its log was replaced by a different copy.
+    /// Removes a broker from the ISR, the ELR and the last known ELR, because its log was replaced
+    /// by a different copy.
     pub(super) fn remove_from_isr_and_all_elrs(&mut self, broker: BrokerId) {
         self.remove_from_isr_and_elr(broker);
         self.forgotten = Some(broker);
         self.last_known_elr.retain(|member| *member != broker);
     }
 
-    /// Notes that a damaged or lost replica is online again. The replica may have truncated or recreated its log, so an unclean recovery
-    /// must not assume that the log holds every acknowledged record.
+    /// Notes that a damaged or lost replica is online again. The replica may have truncated or
+    /// recreated its log, so an unclean recovery must not assume that the log holds every
+    /// acknowledged record.
     pub(super) fn mark_log_as_possibly_replaced(&mut self, broker: BrokerId) {
         if self.unclean_election_needs_log_comparison()
             && !self.elr.contains(&broker)
@@ -250,7 +272,8 @@ impl<'a> PartitionUpdate<'a> {
         self.appointed = Some(broker);
     }
 
-    /// Whether electing a replica from outside the ISR and the ELR requires a comparison of the logs, which the `recovery` module does.
+    /// Whether electing a replica from outside the ISR and the ELR requires a comparison of the
+    /// logs, which the `recovery` module does.
     pub(super) fn unclean_election_needs_log_comparison(&self) -> bool {
         self.eligibility.supports_log_reports() && self.replicas.len() > 1
     }
@@ -260,13 +283,15 @@ impl<'a> PartitionUpdate<'a> {
         self.moved.push((broker, directory));
     }
 
-    /// Starts a reassignment to the brokers in `target`. The old replicas stay until the target replicas are in sync.
+    /// Starts a reassignment to the brokers in `target`. The old replicas stay until the target
+    /// replicas are in sync.
     pub(super) fn start_reassignment(&mut self, target: &[BrokerId]) {
         let is_target = |id: &BrokerId| target.contains(id);
         let removing = self.replicas.iter().filter(|id| !is_target(id));
         let removing: Vec<_> = removing.copied().collect();
         self.replicas = [target, &removing].concat();
-        // If an earlier, unfinished reassignment was adding a replica, that replica stays in `adding`, even if `target` omits it.
+        // If an earlier, unfinished reassignment was adding a replica, that replica stays in
+        // `adding`, even if `target` omits it.
         let adding = self.replicas.iter().filter(|id| !self.old.is_settled(**id));
         self.adding = adding.copied().collect();
         self.removing = removing;
@@ -277,8 +302,9 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Cancels a reassignment, so that the partition returns to its old replicas. Returns `false` if that is unsafe, because the partition
-    /// could lose acknowledged records or be unable to elect a leader. `self` contains the cancellation even then.
+    /// Cancels a reassignment, so that the partition returns to its old replicas. Returns `false`
+    /// if that is unsafe, because the partition could lose acknowledged records or be unable to
+    /// elect a leader. `self` contains the cancellation even then.
     pub(super) fn cancel_reassignment(&mut self) -> bool {
         if self.try_reverse_reassignment() {
             return true;
@@ -299,8 +325,9 @@ impl<'a> PartitionUpdate<'a> {
         let can_lead = self
             .first_replica_where(Self::is_electable_ignoring_damage)
             .is_some();
-        // The cancellation may leave the partition without a leader only if it had none before, and no ISR or ELR member is dropped.
-        // Otherwise the partition would depend on the remaining members, which may come back without their latest records.
+        // The cancellation may leave the partition without a leader only if it had none before, and
+        // no ISR or ELR member is dropped. Otherwise the partition would depend on the remaining
+        // members, which may come back without their latest records.
         let may_wait = self.old.leader.is_none() && !drops_member;
         has_heir && (has_intact(self) || !had_intact) && (can_lead || may_wait)
     }
@@ -323,7 +350,8 @@ impl<'a> PartitionUpdate<'a> {
         self.recovery_state = state;
     }
 
-    /// Completes the update and returns its records, or `None` if nothing has changed or the partition's epochs are exhausted.
+    /// Completes the update and returns its records, or `None` if nothing has changed or the
+    /// partition's epochs are exhausted.
     pub(super) fn build_records(
         mut self,
         topic: TopicId,
@@ -343,7 +371,8 @@ impl<'a> PartitionUpdate<'a> {
         let counts_now = |id: &BrokerId| self.replicas.contains(id) && !self.adding.contains(id);
         let has_grown = old.adding_replicas.iter().any(counts_now);
         let epochs = if is_new_leader || lost_a_replica || has_grown {
-            // If an epoch would overflow, `?` drops the whole change, and the partition keeps its leader.
+            // If an epoch would overflow, `?` drops the whole change, and the partition keeps its
+            // leader.
             old.change_in_next_epoch(topic, index)?
         } else {
             old.change(topic, index)?
@@ -418,8 +447,8 @@ impl<'a> PartitionUpdate<'a> {
         self.directory_of(broker).map(Location::of) == Some(Location::Damaged)
     }
 
-    /// The members of the ISR followed by the members of the ELR. Omits the replicas in `self.unclean`, which may lack acknowledged
-    /// records.
+    /// The members of the ISR followed by the members of the ELR. Omits the replicas in
+    /// `self.unclean`, which may lack acknowledged records.
     fn isr_and_elr_members(&self) -> impl Iterator<Item = BrokerId> {
         let members = self.isr.iter().chain(&self.elr).copied();
         members.filter(|id| !self.unclean.contains(id))
@@ -427,7 +456,8 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Removes damaged replicas from the ISR and the ELR, with two exceptions:
     ///
-    /// - If only damaged members of these sets are able to lead, one of them stays, so that the partition can have a leader.
+    /// - If only damaged members of these sets are able to lead, one of them stays, so that the
+    ///   partition can have a leader.
     /// - If no member is able to lead, all of them stay.
     fn eject_damaged_replicas(&mut self) {
         let mut damaged = self.replicas.clone();
@@ -465,11 +495,12 @@ impl<'a> PartitionUpdate<'a> {
         replicas.any(|id| self.is_electable(*id) && !self.is_on_full_disk(*id))
     }
 
-    /// Removes replicas on full disks from the ISR, so that commits do not wait for them. If the leader is one of them, it is removed last.
-    /// Nothing is removed unless some replica with free disk space can lead.
+    /// Removes replicas on full disks from the ISR, so that commits do not wait for them. If the
+    /// leader is one of them, it is removed last. Nothing is removed unless some replica with free
+    /// disk space can lead.
     ///
-    /// This does not shrink the ISR below its minimum. A smaller ISR would not help producers, and a new leader's high watermark could get
-    /// stuck below records that are already committed.
+    /// This does not shrink the ISR below its minimum. A smaller ISR would not help producers, and
+    /// a new leader's high watermark could get stuck below records that are already committed.
     fn eject_replicas_on_full_disks(&mut self) {
         while self.isr.len() > self.min_isr() {
             let full = self
@@ -490,8 +521,8 @@ impl<'a> PartitionUpdate<'a> {
         self.eligibility.image.ailment(broker).is_some()
     }
 
-    /// Removes slow or poorly connected brokers from the ISR, as long as enough members remain and a healthy member can lead. Replicas that
-    /// a reassignment is adding stay in the ISR.
+    /// Removes slow or poorly connected brokers from the ISR, as long as enough members remain and
+    /// a healthy member can lead. Replicas that a reassignment is adding stay in the ISR.
     fn eject_unhealthy_replicas(&mut self, topic: TopicId) {
         while let Some(&id) = self
             .isr
@@ -509,8 +540,9 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Whether the leader of an internal topic keeps leading although its disk is full.
     ///
-    /// As the leader, the replica can still append the coordinator's records, because the data directory reserves space for them. As a
-    /// follower it could not, so a new leader could commit nothing while this replica is in the ISR.
+    /// As the leader, the replica can still append the coordinator's records, because the data
+    /// directory reserves space for them. As a follower it could not, so a new leader could commit
+    /// nothing while this replica is in the ISR.
     fn keeps_coordinator_despite_full_disk(&self, topic: TopicId) -> bool {
         let stays = |id: BrokerId| {
             self.is_on_full_disk(id)
@@ -523,9 +555,11 @@ impl<'a> PartitionUpdate<'a> {
             && topics.by_id(topic).is_some_and(|it| is_internal(it.name()))
     }
 
-    /// Completes a reassignment once its new replicas are in sync, unless the others would leave too small an ISR (KAFKA-15665).
+    /// Completes a reassignment once its new replicas are in sync, unless the others would leave
+    /// too small an ISR (KAFKA-15665).
     ///
-    /// No target replica may be damaged, because a replica that is being removed may hold the only good copy of the data.
+    /// No target replica may be damaged, because a replica that is being removed may hold the only
+    /// good copy of the data.
     fn complete_reassignment_if_ready(&mut self) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
@@ -539,10 +573,12 @@ impl<'a> PartitionUpdate<'a> {
         };
         let target = keep(&self.replicas);
         let target_isr = keep(&self.isr);
-        // The reassignment need not wait for an existing replica that is out of sync, for example because its broker is down or its disk is
-        // full. Two reassignments could otherwise deadlock, each waiting for disk space that the other would free.
+        // The reassignment need not wait for an existing replica that is out of sync, for example
+        // because its broker is down or its disk is full. Two reassignments could otherwise
+        // deadlock, each waiting for disk space that the other would free.
         //
-        // This applies only if the new ISR is at least as large as the old ISR, and meets `min.insync.replicas`.
+        // This applies only if the new ISR is at least as large as the old ISR, and meets
+        // `min.insync.replicas`.
         let before = self.isr.iter().filter(|id| !self.adding.contains(id));
         let minimum = self.min_insync_replicas.of(target.len()).min(target.len());
         let has_enough = target_isr.len() >= before.count().max(minimum);
@@ -560,17 +596,19 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// The effective `min.insync.replicas`, capped at the number of replicas, excluding those that a reassignment is still adding.
+    /// The effective `min.insync.replicas`, capped at the number of replicas, excluding those that
+    /// a reassignment is still adding.
     ///
-    /// Uses the replica list as this update has changed it. That is safe, because the leader learns the new list and the new ISR from
-    /// the same record.
+    /// Uses the replica list as this update has changed it. That is safe, because the leader learns
+    /// the new list and the new ISR from the same record.
     fn min_isr(&self) -> usize {
         let settled = self.replicas.len() - self.adding.len();
         self.min_insync_replicas.of(settled).min(settled)
     }
 
-    /// Updates the eligible leader replicas (ELR, KIP-966). While the ISR is below its minimum, replicas that leave the ISR without data
-    /// loss join the ELR. Once the ISR reaches the minimum again, the ELR is cleared.
+    /// Updates the eligible leader replicas (ELR, KIP-966). While the ISR is below its minimum,
+    /// replicas that leave the ISR without data loss join the ELR. Once the ISR reaches the minimum
+    /// again, the ELR is cleared.
     fn update_elr(&mut self) {
         if self.isr.len() >= self.min_isr() {
             self.elr.clear();
@@ -597,10 +635,12 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Updates the last known ELR while the ISR is below its minimum size. Adds the former ISR and ELR members that may have lost
-    /// acknowledged records. Also adds `last_leader`, which is set only if the ISR has just become empty.
+    /// Updates the last known ELR while the ISR is below its minimum size. Adds the former ISR and
+    /// ELR members that may have lost acknowledged records. Also adds `last_leader`, which is set
+    /// only if the ISR has just become empty.
     ///
-    /// `last_leader` is put first, because after a downgrade below feature level 7 the controller elects the first entry.
+    /// `last_leader` is put first, because after a downgrade below feature level 7 the controller
+    /// elects the first entry.
     fn update_last_known_elr(&mut self, last_leader: Option<BrokerId>) {
         let was_member = |id: &&BrokerId| self.old.isr.contains(id) || self.old.elr.contains(id);
         let left = self.unclean.iter().filter(was_member);
@@ -614,14 +654,15 @@ impl<'a> PartitionUpdate<'a> {
         self.last_known_elr = known;
     }
 
-    /// Updates the last known ELR as feature levels below 7 require. At those levels the list normally holds just the last leader, because
-    /// that replica probably has the longest log.
+    /// Updates the last known ELR as feature levels below 7 require. At those levels the list
+    /// normally holds just the last leader, because that replica probably has the longest log.
     fn update_legacy_last_known_elr(&mut self, last_leader: Option<BrokerId>) {
         if let Some(leader) = last_leader {
             self.last_known_elr = vec![leader];
         }
-        // A cancelled reassignment may have removed the last leader's replica. Drop that broker from the list. Otherwise a later
-        // reassignment could add the broker again, and it would be elected with an empty log.
+        // A cancelled reassignment may have removed the last leader's replica. Drop that broker
+        // from the list. Otherwise a later reassignment could add the broker again, and it would be
+        // elected with an empty log.
         if self
             .last_known_elr
             .iter()
@@ -678,17 +719,18 @@ impl<'a> PartitionUpdate<'a> {
         self.last_known_elr
             .retain(|member| is_kept && *member != leader);
         if self.isr.len() >= self.min_isr() {
-            // With a large enough ISR, the high watermark can advance again. Replicas outside the ISR may then lack committed records,
-            // so they are no longer eligible to lead.
+            // With a large enough ISR, the high watermark can advance again. Replicas outside the
+            // ISR may then lack committed records, so they are no longer eligible to lead.
             self.elr.clear();
             self.last_known_elr.clear();
         }
     }
 
-    /// Chooses a leader from outside the ISR and the ELR. If both are empty, the last known leader is preferred. Any other available
-    /// replica is chosen only if unclean elections are allowed.
+    /// Chooses a leader from outside the ISR and the ELR. If both are empty, the last known leader
+    /// is preferred. Any other available replica is chosen only if unclean elections are allowed.
     ///
-    /// Returns `None` if the choice must be left to the `recovery` module, which first compares the replicas' logs.
+    /// Returns `None` if the choice must be left to the `recovery` module, which first compares the
+    /// replicas' logs.
     fn choose_unclean_leader(&self) -> Option<BrokerId> {
         if self.unclean_election_needs_log_comparison() {
             return None;
@@ -720,8 +762,9 @@ impl<'a> PartitionUpdate<'a> {
         self.is_eligible_by_isr_or_elr(broker) && self.is_active_and_online(broker)
     }
 
-    /// Like `is_electable`, but also accepts a damaged replica. `eject_damaged_replicas` leaves a damaged replica in the ISR or ELR only if
-    /// no intact member can lead, so after that call, this accepts one only as a last resort.
+    /// Like `is_electable`, but also accepts a damaged replica. `eject_damaged_replicas` leaves a
+    /// damaged replica in the ISR or ELR only if no intact member can lead, so after that call,
+    /// this accepts one only as a last resort.
     fn is_electable_ignoring_damage(&self, broker: BrokerId) -> bool {
         self.is_eligible_by_isr_or_elr(broker) && self.can_lead_as_last_resort(broker)
     }

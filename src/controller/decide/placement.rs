@@ -1,13 +1,17 @@
-//! Places the replicas of new partitions, striping them across racks and then across the brokers of each rack.
+//! Places the replicas of new partitions, striping them across racks and then across the brokers of
+//! each rack.
 //!
-//! Each partition takes its leader from the next rack that has an unfenced broker, and its followers from the following racks in turn. The
-//! starting rack and each rack's starting broker advance by one for each partition. With N unfenced brokers, the racks and brokers are
-//! shuffled after every N partitions, so that a leader does not always get the same followers.
+//! Each partition takes its leader from the next rack that has an unfenced broker, and its
+//! followers from the following racks in turn. The starting rack and each rack's starting broker
+//! advance by one for each partition. With N unfenced brokers, the racks and brokers are shuffled
+//! after every N partitions, so that a leader does not always get the same followers.
 //!
-//! - A partition's replicas are on distinct brokers, and the first replica's broker is never fenced.
-//! - A broker whose directories are all in `cordoned.log.dirs` gets no replica. A broker with full disks gets a replica only if there are
-//!   too few other brokers or racks.
-//! - A partition uses every rack with free disk space before it uses any rack twice. Leaders rotate over racks and their unfenced brokers.
+//! - A partition's replicas are on distinct brokers, and the first replica's broker is never
+//!   fenced.
+//! - A broker whose directories are all in `cordoned.log.dirs` gets no replica. A broker with full
+//!   disks gets a replica only if there are too few other brokers or racks.
+//! - A partition uses every rack with free disk space before it uses any rack twice. Leaders rotate
+//!   over racks and their unfenced brokers.
 
 use std::collections::BTreeMap;
 
@@ -55,8 +59,8 @@ struct Rack {
 pub(super) struct ReplicaPlacer {
     racks: Vec<Rack>,
     full: RoundRobinBrokers,
-    /// The brokers that have full disks, and whose rack has no usable broker with free space. The remaining brokers with full disks are
-    /// in `full`.
+    /// The brokers that have full disks, and whose rack has no usable broker with free space. The
+    /// remaining brokers with full disks are in `full`.
     full_racks: RoundRobinBrokers,
     cordoned_count: usize,
     start: usize,
@@ -65,8 +69,8 @@ pub(super) struct ReplicaPlacer {
 }
 
 impl ReplicaPlacer {
-    /// Creates a placer for the brokers that are neither shutting down nor being decommissioned. A drained or unhealthy broker is placed
-    /// as a leader only if no other broker can lead.
+    /// Creates a placer for the brokers that are neither shutting down nor being decommissioned. A
+    /// drained or unhealthy broker is placed as a leader only if no other broker can lead.
     pub(super) fn new(image: &MetadataImage, draw: &mut Draw) -> Self {
         let assignments_of = |id| match image.assignments(id) {
             Assignments::All if image.ailment(id).is_some() => Assignments::Replicas,
@@ -78,7 +82,8 @@ impl ReplicaPlacer {
                 .filter(move |broker| broker.is_active() && image.vacancy(broker.id) == vacancy)
                 .map(|broker| assignments_of(broker.id))
         };
-        // Brokers with full disks are avoided only if another broker has room. Otherwise they get replicas as usual.
+        // Brokers with full disks are avoided only if another broker has room. Otherwise they get
+        // replicas as usual.
         let has_room = active(Vacancy::Open).any(|it| it != Assignments::Nothing);
         let best = if has_room {
             Vacancy::Open
@@ -138,8 +143,9 @@ impl ReplicaPlacer {
         }
     }
 
-    /// The number of brokers from which a new topic's default replication factor is derived. Full and cordoned brokers are included,
-    /// because a temporary condition must not lower a topic's replication factor permanently.
+    /// The number of brokers from which a new topic's default replication factor is derived. Full
+    /// and cordoned brokers are included, because a temporary condition must not lower a topic's
+    /// replication factor permanently.
     pub(super) fn broker_count(&self) -> usize {
         self.count_brokers_in_racks()
             + self.full.brokers.len()
@@ -152,7 +158,8 @@ impl ReplicaPlacer {
         self.racks.iter().map(of).sum()
     }
 
-    /// Checks that there are enough usable brokers for `replication_factor` replicas, and that at least one of these brokers can lead.
+    /// Checks that there are enough usable brokers for `replication_factor` replicas, and that at
+    /// least one of these brokers can lead.
     pub(super) fn check_replication_factor(
         &self,
         replication_factor: usize,
@@ -208,8 +215,9 @@ impl ReplicaPlacer {
         }
         // The leader's rack already has a replica, so the followers start at the next rack.
         let mut at = leader_rack;
-        // If too few racks have free space, put one replica in a rack whose disks are all full, rather than a second replica in another
-        // rack. A full disk is temporary, whereas the placement is permanent. This is done only for a replication factor of at least 3.
+        // If too few racks have free space, put one replica in a rack whose disks are all full,
+        // rather than a second replica in another rack. A full disk is temporary, whereas the
+        // placement is permanent. This is done only for a replication factor of at least 3.
         let needs_rack =
             replication_factor > self.racks.len().max(2) && !self.full_racks.brokers.is_empty();
         let striped =

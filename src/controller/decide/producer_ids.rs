@@ -9,7 +9,8 @@ use crate::decide::{Decision, brokers};
 /// The number of producer ids that a broker gets with one request.
 const IDS_PER_BLOCK: i32 = 1_000;
 
-/// Allocates the next block of producer ids to `broker`, provided that `epoch` is the broker's current epoch.
+/// Allocates the next block of producer ids to `broker`, provided that `epoch` is the broker's
+/// current epoch.
 pub(super) fn allocate_block(
     image: &MetadataImage,
     broker: BrokerId,

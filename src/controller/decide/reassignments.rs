@@ -1,10 +1,11 @@
 //! Reassigns partitions to other brokers (KIP-455). A reassignment is also called a *move*.
 //!
-//! A reassignment starts by adding the new replicas alongside the old ones. Every later change to the partition checks whether the target
-//! replicas are in sync, and if so completes the reassignment. No background task is needed.
+//! A reassignment starts by adding the new replicas alongside the old ones. Every later change to
+//! the partition checks whether the target replicas are in sync, and if so completes the
+//! reassignment. No background task is needed.
 //!
-//! If a reassignment gets a new target and is then cancelled, the partition returns to its original replicas. Kafka differs here: it keeps
-//! the replicas of the first target.
+//! If a reassignment gets a new target and is then cancelled, the partition returns to its original
+//! replicas. Kafka differs here: it keeps the replicas of the first target.
 
 use std::collections::BTreeSet;
 
@@ -41,8 +42,9 @@ pub(super) fn alter_reassignments(
         .growing_topics()
         .filter_map(|id| image.topics().by_id(id))
     {
-        // The controller adds replicas to this internal topic as brokers join the cluster. Turn that off if the operator cancels one of
-        // the topic's reassignments or chooses another replication factor.
+        // The controller adds replicas to this internal topic as brokers join the cluster. Turn
+        // that off if the operator cancels one of the topic's reassignments or chooses another
+        // replication factor.
         let chooses = |wanted: &Reassignment| {
             let partition =
                 PartitionIndex::from_wire(wanted.partition).and_then(|it| topic.partition(it));

@@ -1,16 +1,21 @@
-//! Unclean recovery (KIP-966): the controller elects the replica with the most complete log when no eligible replica can lead.
+//! Unclean recovery (KIP-966): the controller elects the replica with the most complete log when no
+//! eligible replica can lead.
 //!
-//! The replicas report their logs, and [`ranking`] compares them. A report is valid only while its broker epoch and its leader epoch are
-//! current. This module decides how long to wait for the reports.
+//! The replicas report their logs, and [`ranking`] compares them. A report is valid only while its
+//! broker epoch and its leader epoch are current. This module decides how long to wait for the
+//! reports.
 //!
-//! A *member* is a replica that was last known to hold all acknowledged records. The controller normally waits for all members.
-//! The special cases are:
+//! A *member* is a replica that was last known to hold all acknowledged records. The controller
+//! normally waits for all members. The special cases are:
 //!
-//! - If the topic syncs records before acknowledging them, one intact member suffices. But if every member of such a topic may have lost
-//!   synced records, the controller normally waits for the other replicas too.
-//! - If the topic allows unclean elections, or an operator requests one, the controller can elect without hearing from all members. Only
-//!   these two cases are recorded as an unclean election, which permits followers to truncate committed records.
-//! - After a recovery of the metadata quorum, all surviving replicas are members, and only an operator can end the wait for them.
+//! - If the topic syncs records before acknowledging them, one intact member suffices. But if every
+//!   member of such a topic may have lost synced records, the controller normally waits for the
+//!   other replicas too.
+//! - If the topic allows unclean elections, or an operator requests one, the controller can elect
+//!   without hearing from all members. Only these two cases are recorded as an unclean election,
+//!   which permits followers to truncate committed records.
+//! - After a recovery of the metadata quorum, all surviving replicas are members, and only an
+//!   operator can end the wait for them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,22 +33,23 @@ use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::{Decision, Settings};
 use crate::{Command, PartitionKey};
 
-/// An unclean recovery that could already elect a leader still waits this long for offline brokers to describe their logs.
-/// After a power failure, these brokers are probably just starting.
+/// An unclean recovery that could already elect a leader still waits this long for offline brokers
+/// to describe their logs. After a power failure, these brokers are probably just starting.
 pub(crate) const OFFLINE_BROKER_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long an unclean recovery postpones an election that is already possible, because an active broker has not yet described its
-/// log. Such a broker is probably still recovering the log.
+/// How long an unclean recovery postpones an election that is already possible, because an active
+/// broker has not yet described its log. Such a broker is probably still recovering the log.
 pub(crate) const ACTIVE_BROKER_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The settings that determine which replicas must describe their logs before an unclean recovery elects a leader.
+/// The settings that determine which replicas must describe their logs before an unclean recovery
+/// elects a leader.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UncleanRecoveryPolicy {
     /// Whether the topic's configuration or an operator allows an unclean election.
     is_unclean_allowed: bool,
     /// Every replica syncs records to disk before it acknowledges them.
     is_flushed: bool,
-    /// The topic, if it is flushed only because it inherits its durability. A replica may then have acknowledged earlier records without
-    /// a sync, until the metadata say otherwise.
+    /// The topic, if it is flushed only because it inherits its durability. A replica may then have
+    /// acknowledged earlier records without a sync, until the metadata say otherwise.
     inheriting_topic: Option<TopicId>,
 }
 
@@ -66,8 +72,9 @@ impl UncleanRecoveryPolicy {
         }
     }
 
-    /// Whether the controller needs the replicas to report on their logs, because it could elect a leader by comparing the reports.
-    /// If not, the partition waits for an eligible leader replica (ELR) to return, and the brokers need not open the logs.
+    /// Whether the controller needs the replicas to report on their logs, because it could elect a
+    /// leader by comparing the reports. If not, the partition waits for an eligible leader replica
+    /// (ELR) to return, and the brokers need not open the logs.
     pub(crate) fn needs_log_reports(self, partition: &PartitionImage) -> bool {
         partition.elr.is_empty()
             || self.is_unclean_allowed
@@ -86,7 +93,8 @@ pub(crate) fn available_replicas<'a>(
     })
 }
 
-/// The members of the last known ELR that are not in the ELR, typically because they restarted uncleanly.
+/// The members of the last known ELR that are not in the ELR, typically because they restarted
+/// uncleanly.
 pub(super) fn uncleanly_restarted_replicas(
     partition: &PartitionImage,
 ) -> impl Iterator<Item = BrokerId> {
@@ -94,7 +102,8 @@ pub(super) fn uncleanly_restarted_replicas(
     known.filter(|id| !partition.elr.contains(id))
 }
 
-/// Finds `broker`'s description of its log in `reports`. A report with an outdated broker epoch or leader epoch is ignored.
+/// Finds `broker`'s description of its log in `reports`. A report with an outdated broker epoch or
+/// leader epoch is ignored.
 pub(crate) fn log_report_if_current<'a>(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -117,7 +126,8 @@ fn last_known_complete_replicas(partition: &PartitionImage) -> impl Iterator<Ite
         .copied()
 }
 
-/// The logs to compare in an unclean recovery: one for each available replica that has a current report in `reports`.
+/// The logs to compare in an unclean recovery: one for each available replica that has a current
+/// report in `reports`.
 fn candidate_logs<'a>(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -138,7 +148,8 @@ fn candidate_logs<'a>(
 
 /// Whether some log is known to have all acknowledged records. All of the following must hold:
 ///
-/// - The topic syncs records to disk before it acknowledges them, and did so for all records of this log.
+/// - The topic syncs records to disk before it acknowledges them, and did so for all records of
+///   this log.
 /// - The log is intact, and has lost no synced records.
 /// - Its replica was in the ISR or the ELR until an unclean restart.
 fn some_log_has_all_acked_records(
@@ -157,8 +168,8 @@ fn some_log_has_all_acked_records(
         })
 }
 
-/// The replica that an unclean recovery should elect. Returns `None` if the partition has a leader or an ISR, or must wait for more
-/// reports.
+/// The replica that an unclean recovery should elect. Returns `None` if the partition has a leader
+/// or an ISR, or must wait for more reports.
 pub(crate) fn replica_to_elect(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -175,8 +186,9 @@ pub(crate) fn replica_to_elect(
     let all_active_answered = available_replicas(image, partition).all(has_answered);
     let is_patience_over = all_active_answered || waited >= ACTIVE_BROKER_REPORT_TIMEOUT;
     let is_grace_over = waited >= OFFLINE_BROKER_REPORT_TIMEOUT;
-    // A log that `is_in_doubt` may have lost its last records. If the topic syncs records before acknowledging them, that is a reason to
-    // wait for the other replicas. In other topics the flag is ignored here, because any crash can cause such a loss.
+    // A log that `is_in_doubt` may have lost its last records. If the topic syncs records before
+    // acknowledging them, that is a reason to wait for the other replicas. In other topics the flag
+    // is ignored here, because any crash can cause such a loss.
     let has_credible_member = logs
         .iter()
         .any(|(_, log)| log.is_member && !(policy.is_flushed && log.is_in_doubt));
@@ -196,11 +208,12 @@ pub(crate) fn replica_to_elect(
     ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())
 }
 
-/// Returns the partitions of a `RecoverPartitions` command in which the election loses no acknowledged record that survived the crashes.
-/// There are two such cases:
+/// Returns the partitions of a `RecoverPartitions` command in which the election loses no
+/// acknowledged record that survived the crashes. There are two such cases:
 ///
 /// - A last known member of the ISR or the ELR has synced all acknowledged records.
-/// - All last known members have described their logs, and at least one of these logs is intact and has lost no synced records.
+/// - All last known members have described their logs, and at least one of these logs is intact and
+///   has lost no synced records.
 pub(crate) fn partitions_with_lossless_election(
     settings: &Settings,
     image: &MetadataImage,
@@ -232,7 +245,8 @@ pub(crate) fn partitions_with_lossless_election(
     found.collect()
 }
 
-/// Elects leaders for the partitions of a `RecoverPartitions` command. Skips those that must wait for more replicas to report their logs.
+/// Elects leaders for the partitions of a `RecoverPartitions` command. Skips those that must wait
+/// for more replicas to report their logs.
 pub(super) fn recover_partitions(
     settings: &Settings,
     image: &MetadataImage,
@@ -311,8 +325,9 @@ fn records_to_elect_replica(
         .ok_or(ElectReplicaError::NoEpochLeft)
 }
 
-/// Elects `leader`, and returns the metadata records and the new leader epoch. If `is_chosen` is true, the election is recorded as unclean.
-/// Followers may then truncate committed records that the new leader lacks.
+/// Elects `leader`, and returns the metadata records and the new leader epoch. If `is_chosen` is
+/// true, the election is recorded as unclean. Followers may then truncate committed records that
+/// the new leader lacks.
 fn forced_election_records(
     settings: &Settings,
     image: &MetadataImage,

@@ -1,8 +1,9 @@
-//! Updates the metadata about the object store after uploads and backups, and before *sweeps*, which delete unused objects (decisions 0039
-//! and 0040).
+//! Updates the metadata about the object store after uploads and backups, and before *sweeps*,
+//! which delete unused objects (decisions 0039 and 0040).
 //!
-//! - Invariant T1: only a partition's current leader changes the partition's remote log. A new manifest (the list of uploaded objects) must
-//!   be based on the manifest that the metadata currently names.
+//! - Invariant T1: only a partition's current leader changes the partition's remote log. A new
+//!   manifest (the list of uploaded objects) must be based on the manifest that the metadata
+//!   currently names.
 //! - Invariant T3: the metadata never gain a reference to an object that a sweep may delete.
 
 mod history;
@@ -52,8 +53,8 @@ fn records_for_change(
             if store.id.take().as_ref() != Some(id) || store.is_held || image.remote().is_in_use() {
                 return Err(RemoteError::Outdated);
             }
-            // Uploads to the old prefix in the object store may still be running. Refuse them by raising `fence`, which is the lowest store
-            // generation that an upload may carry.
+            // Uploads to the old prefix in the object store may still be running. Refuse them by
+            // raising `fence`, which is the lowest store generation that an upload may carry.
             store.generation += 1;
             store.fence = store.generation;
             records.push(Record::of_store(store));
@@ -71,9 +72,10 @@ fn records_for_change(
                 key,
                 remote_log_after_change(image, &store, key.0, key.1, *leader_epoch, change)?,
             ));
-            // After a quorum recovery, the leader may have found uploads that the metadata had lost, so the remote log may now end
-            // beyond the local log. Start a new leader epoch, which makes the leader continue from the end of the remote log
-            // (invariant T4). The local log has accepted no writes since the recovery.
+            // After a quorum recovery, the leader may have found uploads that the metadata had
+            // lost, so the remote log may now end beyond the local log. Start a new leader epoch,
+            // which makes the leader continue from the end of the remote log (invariant T4). The
+            // local log has accepted no writes since the recovery.
             if matches!(change, LogChange::Replace { .. })
                 && image.may_have_forgotten_uploads(key.0, key.1)
             {
@@ -97,14 +99,17 @@ fn records_for_change(
             let moments = || image.remote().backups().map(|it| it.object.number);
             // Refuse the backup in two cases:
             //
-            // - A sweep (a deletion of unused objects) started while the backup ran. It may have deleted objects that the backup needs.
-            // - `basis`, the backup on which this one builds, is not the latest. Sweeps assume that each backup builds on the previous one.
+            // - A sweep (a deletion of unused objects) started while the backup ran. It may have
+            //   deleted objects that the backup needs.
+            // - `basis`, the backup on which this one builds, is not the latest. Sweeps assume that
+            //   each backup builds on the previous one.
             if backup.object.generation != store.generation || moments().last() != *basis {
                 return Err(RemoteError::Outdated);
             }
-            // Drop any existing backups that are dated after the new one, because the clock was probably wrong when they were taken.
-            // However, if two or more backups exist and all are dated later, it is more likely that the clock is wrong now. In that
-            // case, refuse the new backup instead.
+            // Drop any existing backups that are dated after the new one, because the clock was
+            // probably wrong when they were taken. However, if two or more backups exist and all
+            // are dated later, it is more likely that the clock is wrong now. In that case, refuse
+            // the new backup instead.
             records.extend(
                 moments()
                     .filter(|it| *it > backup.object.number)
@@ -191,8 +196,8 @@ fn remote_log_after_change(
     if !image.is_tiered(topic) || partition.is_none_or(|it| it.leader_epoch.get() != leader_epoch) {
         return Err(RemoteError::Outdated);
     }
-    // Refuse changes while a mirrored topic is `Frozen`. The log must stay unchanged while the mirror makes the topic writable or
-    // reverses the direction of mirroring.
+    // Refuse changes while a mirrored topic is `Frozen`. The log must stay unchanged while the
+    // mirror makes the topic writable or reverses the direction of mirroring.
     let mirrored = image.mirrors().topic(topic);
     if mirrored.is_some_and(|it| matches!(it.phase, Phase::Frozen(_))) {
         return Err(RemoteError::Outdated);
@@ -212,7 +217,8 @@ fn remote_log_after_change(
             if *base != current.manifest || !(store.fence..=store.generation).contains(generation) {
                 return Err(RemoteError::Outdated);
             }
-            // Do not let the start offset fall below its current value, because records may have been deleted during the upload.
+            // Do not let the start offset fall below its current value, because records may have
+            // been deleted during the upload.
             let log = RemoteLog {
                 leader_epoch,
                 ..**log

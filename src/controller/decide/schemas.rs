@@ -1,5 +1,5 @@
-//! The controller's checks for the schema registry: the feature level that schema settings need, and the configs of the registry's
-//! own topic.
+//! The controller's checks for the schema registry: the feature level that schema settings need,
+//! and the configs of the registry's own topic.
 
 use ottla_config::registry::{Strategy, is_topic_setting};
 use ottla_config::share::TAKES_DEAD_LETTERS;
@@ -8,8 +8,9 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::schemas::is_managed;
 use ottla_metadata::{MetadataImage, Overrides};
 
-/// Checks that `new`, the config overrides of the topic `name`, meet the schema registry's requirements.
-/// For the registry's own topic, also adds `flush.on.ack=true` if that key is missing (invariant G2).
+/// Checks that `new`, the config overrides of the topic `name`, meet the schema registry's
+/// requirements. For the registry's own topic, also adds `flush.on.ack=true` if that key is missing
+/// (invariant G2).
 pub(super) fn enforce_schema_rules(
     image: &MetadataImage,
     name: &str,
@@ -40,7 +41,8 @@ pub(super) fn enforce_schema_rules(
         .ok_or(TopicConfigError::RegistryTopic)
 }
 
-/// Whether these settings make a topic a dead-letter queue, and also enable schema id validation for it.
+/// Whether these settings make a topic a dead-letter queue, and also enable schema id validation
+/// for it.
 pub(super) fn is_dead_letter_topic_with_validation(settings: &Overrides) -> bool {
     let takes_letters = settings
         .get(TAKES_DEAD_LETTERS)

@@ -1,4 +1,5 @@
-//! Changes users, ACLs and quotas, provided that the feature level supports them. An unchanged ACL or quota is not written again.
+//! Changes users, ACLs and quotas, provided that the feature level supports them. An unchanged ACL
+//! or quota is not written again.
 
 use std::collections::BTreeSet;
 
@@ -46,7 +47,8 @@ pub(super) fn create_acls(
     )
 }
 
-/// Deletes ACLs. The outcome lists the matches of each filter, so an ACL that two filters match appears twice.
+/// Deletes ACLs. The outcome lists the matches of each filter, so an ACL that two filters match
+/// appears twice.
 pub(super) fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Vec<Vec<Acl>>> {
     let matched = filters.iter().map(|filter| {
         let acls = image.acls().iter().filter(|acl| filter.matches(acl));
@@ -99,11 +101,12 @@ pub(super) fn alter_credentials(
                 .ok_or(SecurityError::NoSuchCredential)?;
             let mut others = ScramHash::ALL.into_iter().filter(|other| *other != hash);
             let is_last = others.all(|other| users.find(user, other).is_none());
-            // If this was the administrator's last credential, also record that there is no administrator. Otherwise a user who is later
-            // created with the same name would become the administrator.
+            // If this was the administrator's last credential, also record that there is no
+            // administrator. Otherwise a user who is later created with the same name would become
+            // the administrator.
             if is_last && users.administrator() == Some(user) {
-                // Set `HAD_FIRST_ADMINISTRATOR`, so that a restart does not recreate the deleted user. The flag may be missing if an
-                // earlier release created the administrator.
+                // Set `HAD_FIRST_ADMINISTRATOR`, so that a restart does not recreate the deleted
+                // user. The flag may be missing if an earlier release created the administrator.
                 records.push(enabling_record(HAD_FIRST_ADMINISTRATOR));
                 records.push(Record::Administrator { user: None });
             }

@@ -1,9 +1,12 @@
-//! Starts automatic reassignments. They move replicas off brokers that are being decommissioned. With `balance.enable`, they also move
-//! replicas to brokers that have fewer replicas or far less data than others.
+//! Starts automatic reassignments. They move replicas off brokers that are being decommissioned.
+//! With `balance.enable`, they also move replicas to brokers that have fewer replicas or far less
+//! data than others.
 //!
 //! - As in any reassignment, a broker keeps its replica until the replacement is in sync.
-//! - If any replica of a decommissioned broker has no destination, no move starts. The controller tries again later.
-//! - Balancing moves a few partitions at a time, and only while all brokers are active and no reassignment is in progress.
+//! - If any replica of a decommissioned broker has no destination, no move starts. The controller
+//!   tries again later.
+//! - Balancing moves a few partitions at a time, and only while all brokers are active and no
+//!   reassignment is in progress.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +34,8 @@ type PlannedMove<'a> = (
     Vec<BrokerId>,
 );
 
-/// Whether `balance.enable` is true, so that the controller spreads replicas evenly over the brokers.
+/// Whether `balance.enable` is true, so that the controller spreads replicas evenly over the
+/// brokers.
 pub fn spreads_replicas(settings: &Settings, image: &MetadataImage) -> bool {
     let layers = Layers {
         cluster: image.cluster_overrides(),
@@ -41,8 +45,8 @@ pub fn spreads_replicas(settings: &Settings, image: &MetadataImage) -> bool {
     value.as_deref() == Some("true")
 }
 
-/// Returns the records that start automatic reassignments, for at most `RECORDS_PER_STEP_MAX` partitions.
-/// Moving replicas off decommissioned brokers takes priority over balancing.
+/// Returns the records that start automatic reassignments, for at most `RECORDS_PER_STEP_MAX`
+/// partitions. Moving replicas off decommissioned brokers takes priority over balancing.
 pub(super) fn start_automatic_moves(
     settings: &Settings,
     image: &MetadataImage,
@@ -55,7 +59,8 @@ pub(super) fn start_automatic_moves(
         && is_ready_for_balancing(image)
     {
         moves = plan_moves(image, Extent::Even, sizes).unwrap_or_default();
-        // A move that changes only the preferred leader copies no data, so it does not count towards `CONCURRENT_MOVES_MAX`.
+        // A move that changes only the preferred leader copies no data, so it does not count
+        // towards `CONCURRENT_MOVES_MAX`.
         let mut copied = 0;
         moves.retain(|(_, _, partition, replicas)| {
             let is_copied = replicas.iter().any(|id| !partition.has_replica(*id));
@@ -80,7 +85,8 @@ pub fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
     plan_moves(image, Extent::Needed, None).map(|_| ())
 }
 
-/// Whether all brokers are active, all replicas are in sync and intact, and no reassignment is in progress.
+/// Whether all brokers are active, all replicas are in sync and intact, and no reassignment is in
+/// progress.
 fn is_ready_for_balancing(image: &MetadataImage) -> bool {
     let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     image.brokers().iter().all(|broker| broker.is_active())
@@ -137,8 +143,8 @@ fn plan_moves<'a>(
                 .unwrap_or(0),
         });
     let movable: Vec<_> = movable.collect();
-    // If too few brokers have free space, plan again and include brokers with full disks. A move to such a broker waits until space
-    // is freed there.
+    // If too few brokers have free space, plan again and include brokers with full disks. A move to
+    // such a broker waits until space is freed there.
     let with_full = || broker_places(image, &[Vacancy::Open, Vacancy::Full]);
     let planned =
         plan(&places, &movable, extent).or_else(|_| plan(&with_full(), &movable, Extent::Needed));
@@ -158,7 +164,8 @@ fn plan_moves<'a>(
     Ok(moved.collect())
 }
 
-/// For each broker, its rack and whether it can take replicas. Includes decommissioned brokers that are already unregistered.
+/// For each broker, its rack and whether it can take replicas. Includes decommissioned brokers that
+/// are already unregistered.
 fn broker_places(image: &MetadataImage, usable: &[Vacancy]) -> BTreeMap<BrokerId, Place> {
     let gone = image.leaving().map(|id| {
         let rack = None;

@@ -1,4 +1,5 @@
-//! The shared harness for tests of `decide`. The harness also checks that the image accepts the records that it applies.
+//! The shared harness for tests of `decide`. The harness also checks that the image accepts the
+//! records that it applies.
 
 use ottla_config::{GroupConfig, NodeConfig, Sources, StaticConfig};
 use ottla_storage::ids::DirectoryId;
@@ -55,13 +56,15 @@ pub(crate) fn settings() -> Settings {
     }
 }
 
-/// A simulated cluster. Each decision of the controller is applied to the metadata image as a separate log entry.
+/// A simulated cluster. Each decision of the controller is applied to the metadata image as a
+/// separate log entry.
 struct TestCluster {
     settings: Settings,
     image: MetadataImage,
     draw: Draw,
     sessions: Sessions,
-    /// Whether `run` simulates partition leaders that agree at once when the controller asks them to hand over their leadership.
+    /// Whether `run` simulates partition leaders that agree at once when the controller asks them
+    /// to hand over their leadership.
     grants_handovers: bool,
 }
 
@@ -109,7 +112,8 @@ impl TestCluster {
         decide(settings, image, command, draw, sessions)
     }
 
-    /// Decides a command and applies the resulting records. Repeats this until the command is complete.
+    /// Decides a command and applies the resulting records. Repeats this until the command is
+    /// complete.
     #[expect(
         clippy::needless_pass_by_value,
         reason = "commands are built in the call"
@@ -170,7 +174,8 @@ impl TestCluster {
         self.change_broker(id, BrokerState::Unfenced);
     }
 
-    /// Sets the feature level to just below the one from which brokers can report their logs for an unclean recovery.
+    /// Sets the feature level to just below the one from which brokers can report their logs for an
+    /// unclean recovery.
     fn at_feature_level_without_repair(self) -> Self {
         self.at_feature_level(REPAIR_SINCE - 1)
     }
@@ -183,7 +188,8 @@ impl TestCluster {
         self
     }
 
-    /// Registers and unfences a new process of the broker. `is_clean` says whether the previous process shut down cleanly.
+    /// Registers and unfences a new process of the broker. `is_clean` says whether the previous
+    /// process shut down cleanly.
     fn restart(&mut self, id: u8, is_clean: bool) {
         let epoch = self.broker_epoch(i32::from(id));
         self.register_and_unfence(RegisterBroker {
@@ -290,8 +296,8 @@ fn broker_ids(raw: &[i32]) -> Vec<BrokerId> {
     raw.iter().map(|id| broker(*id)).collect()
 }
 
-/// The first controller copies its own static `min.insync.replicas` to the cluster-wide config. Kafka does the same when eligible leader
-/// replicas are enabled.
+/// The first controller copies its own static `min.insync.replicas` to the cluster-wide config.
+/// Kafka does the same when eligible leader replicas are enabled.
 #[test]
 fn the_first_controllers_min_isr_becomes_the_cluster_default() {
     let flags = [("min.insync.replicas".to_owned(), "3".to_owned())];
@@ -304,7 +310,8 @@ fn the_first_controllers_min_isr_becomes_the_cluster_default() {
     assert_eq!(cluster["min.insync.replicas"], "3");
 }
 
-/// Regression: with `CLUSTER_ID=my-cluster`, as in Compose files for Kafka, ottla failed to start or showed clients a different id.
+/// Regression: with `CLUSTER_ID=my-cluster`, as in Compose files for Kafka, ottla failed to start
+/// or showed clients a different id.
 #[test]
 fn clients_see_the_configured_cluster_id() {
     let world = |id: &str| {

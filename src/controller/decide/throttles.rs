@@ -1,11 +1,14 @@
 //! Removes the replication throttles that were set for replica moves, once the moves are over.
 //!
-//! - A throttle is removed automatically only if the config request that set the throttle also contained the key [`MARKER`].
-//! - A topic's lists of throttled replicas are removed once the topic has stopped moving. A topic counts as moving during a reassignment,
-//!   and while it has a replica on a broker that is being decommissioned.
-//! - A broker's replication rates apply to all topics, so they are removed only when no throttled topic is moving.
-//! - The controller cannot see moves between a broker's data directories. The rate limit for such moves is therefore removed at the
-//!   broker's request, or when the broker leaves the cluster.
+//! - A throttle is removed automatically only if the config request that set the throttle also
+//!   contained the key [`MARKER`].
+//! - A topic's lists of throttled replicas are removed once the topic has stopped moving. A topic
+//!   counts as moving during a reassignment, and while it has a replica on a broker that is being
+//!   decommissioned.
+//! - A broker's replication rates apply to all topics, so they are removed only when no throttled
+//!   topic is moving.
+//! - The controller cannot see moves between a broker's data directories. The rate limit for such
+//!   moves is therefore removed at the broker's request, or when the broker leaves the cluster.
 
 use ottla_config::move_throttle::{DIRECTORY_RATE, FOLLOWERS, LEADERS, MARKER, RATES};
 use ottla_metadata::feature::Feature;
@@ -15,8 +18,8 @@ use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, TopicId
 
 use crate::command::{ConfigChange, ConfigOp};
 
-/// Whether `change` assigns `value` to the config key `MARKER`, which controls temporary throttles. Always false if the cluster's
-/// feature level is too low for that key.
+/// Whether `change` assigns `value` to the config key `MARKER`, which controls temporary throttles.
+/// Always false if the cluster's feature level is too low for that key.
 pub(crate) fn sets_throttle_control_key_to(
     image: &MetadataImage,
     change: &ConfigChange,
@@ -38,8 +41,8 @@ fn key_value_pairs_set_by(change: &ConfigChange) -> impl Iterator<Item = (&str, 
     })
 }
 
-/// Returns the records that mark each throttle set by `change` as temporary, so that it is removed once the replicas have finished moving.
-/// `new` holds the configs of `resource` after the change.
+/// Returns the records that mark each throttle set by `change` as temporary, so that it is removed
+/// once the replicas have finished moving. `new` holds the configs of `resource` after the change.
 pub(super) fn temporary_throttle_records(
     image: &MetadataImage,
     resource: &ConfigResource,
@@ -62,8 +65,9 @@ pub(super) fn temporary_throttle_records(
     records
 }
 
-/// Returns the records that carry out a request to remove temporary throttles. If `resource` is the cluster, the throttles of all finished
-/// moves are removed. If it is a broker, its rate limit for moves between data directories is removed.
+/// Returns the records that carry out a request to remove temporary throttles. If `resource` is the
+/// cluster, the throttles of all finished moves are removed. If it is a broker, its rate limit for
+/// moves between data directories is removed.
 pub(super) fn requested_removal_records(
     image: &MetadataImage,
     resource: &ConfigResource,
@@ -77,7 +81,8 @@ pub(super) fn requested_removal_records(
     }
 }
 
-/// Returns the records that remove the throttles that were set for replica moves and are no longer needed.
+/// Returns the records that remove the throttles that were set for replica moves and are no longer
+/// needed.
 pub(super) fn unneeded_throttle_removals(image: &MetadataImage) -> Vec<Record> {
     let are_rates_needed = image.configs().iter().any(|(resource, values)| {
         let is_throttled = values.contains_key(LEADERS) || values.contains_key(FOLLOWERS);
@@ -99,7 +104,8 @@ pub(super) fn unneeded_throttle_removals(image: &MetadataImage) -> Vec<Record> {
     records
 }
 
-/// Whether a partition of the topic is being reassigned, or is about to leave a decommissioned broker.
+/// Whether a partition of the topic is being reassigned, or is about to leave a decommissioned
+/// broker.
 fn has_current_or_upcoming_move(image: &MetadataImage, topic: TopicId) -> bool {
     let Some(topic) = image.topics().by_id(topic) else {
         return false;
@@ -128,7 +134,8 @@ fn records_to_revert_throttle(
     records
 }
 
-/// The value that the config `key` of `resource` would have without the throttle that was set for replica moves.
+/// The value that the config `key` of `resource` would have without the throttle that was set for
+/// replica moves.
 fn value_without_move_throttle(
     image: &MetadataImage,
     resource: &ConfigResource,

@@ -1,7 +1,8 @@
 //! Creating and deleting topics, and adding partitions to them.
 //!
-//! Each topic of a request is checked against the earlier ones, so a request cannot create two topics whose names collide. A new topic and
-//! all its partitions are written atomically, in one entry of the quorum's log.
+//! Each topic of a request is checked against the earlier ones, so a request cannot create two
+//! topics whose names collide. A new topic and all its partitions are written atomically, in one
+//! entry of the quorum's log.
 
 use ottla_config::{Overrides, topic_keys};
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
@@ -44,7 +45,8 @@ pub(super) fn create(
             create_topic(settings, &so_far, topic, budget, draw)
         };
         outcome.push(result.map(|(created, facts)| {
-            // An error would be a bug. It can be ignored here, because the driver applies the same records again and checks the result.
+            // An error would be a bug. It can be ignored here, because the driver applies the same
+            // records again and checks the result.
             let _ = so_far.apply_records(&facts);
             records.extend(facts);
             created
@@ -52,7 +54,8 @@ pub(super) fn create(
         is_too_large |= matches!(outcome.last(), Some(Err(CreateTopicError::TooLarge(_))));
     }
     if is_too_large {
-        // If the request needs more than `operation_records_max` metadata records, none of its topics is created.
+        // If the request needs more than `operation_records_max` metadata records, none of its
+        // topics is created.
         let error = OperationTooLarge {
             max: settings.operation_records_max,
         };
@@ -266,7 +269,8 @@ fn check_manual_assignments(
     Ok(placed)
 }
 
-/// Validates a manually chosen list of replicas. A cordoned broker is allowed only if it is among the `current` replicas.
+/// Validates a manually chosen list of replicas. A cordoned broker is allowed only if it is among
+/// the `current` replicas.
 pub(super) fn check_replica_list(
     image: &MetadataImage,
     brokers: &[i32],
@@ -333,7 +337,8 @@ fn unused_topic_id(image: &MetadataImage, draw: &mut Draw) -> TopicId {
     }
 }
 
-/// The broker's data directory, if it has exactly one. A broker with several directories places new replicas itself.
+/// The broker's data directory, if it has exactly one. A broker with several directories places new
+/// replicas itself.
 pub(super) fn sole_directory_of_broker(
     image: &MetadataImage,
     broker: BrokerId,
@@ -344,8 +349,9 @@ pub(super) fn sole_directory_of_broker(
     }
 }
 
-/// Builds the record for a new partition. The ISR consists of the replicas on active brokers, and the first ISR member is the leader.
-/// Brokers with full disks are left out of the ISR, unless the ISR would then be empty.
+/// Builds the record for a new partition. The ISR consists of the replicas on active brokers, and
+/// the first ISR member is the leader. Brokers with full disks are left out of the ISR, unless the
+/// ISR would then be empty.
 fn new_partition_record(
     image: &MetadataImage,
     topic: TopicId,
@@ -385,8 +391,8 @@ fn new_partition_record(
     }
 }
 
-/// Deletes topics. `now` starts the period in which they can be restored, if `restorable_deletion_record` allows such a period.
-/// Pass `None` to delete the topics permanently.
+/// Deletes topics. `now` starts the period in which they can be restored, if
+/// `restorable_deletion_record` allows such a period. Pass `None` to delete the topics permanently.
 pub(super) fn delete(
     settings: &Settings,
     image: &MetadataImage,
@@ -446,7 +452,8 @@ fn find_deletable_topic(
             .by_id(*id)
             .ok_or(DeleteTopicError::UnknownId)?,
     };
-    // A standby cluster ignores `delete.protection` on mirrored topics: the value is copied from the source, and cannot be changed here.
+    // A standby cluster ignores `delete.protection` on mirrored topics: the value is copied from
+    // the source, and cannot be changed here.
     let writer = image.mirrors().writer_of(found.id());
     let is_copy_of_standby = writer.is_some_and(|it| image.mirrors().is_standby(it));
     if !is_copy_of_standby
@@ -527,8 +534,8 @@ pub(super) fn add_partitions_to_topic(
             total,
         });
     }
-    // Limit the partition count so that the topic can be restored after a deletion. A restore must fit in one operation, and writes one
-    // record for the topic and one record for each partition.
+    // Limit the partition count so that the topic can be restored after a deletion. A restore must
+    // fit in one operation, and writes one record for the topic and one record for each partition.
     if total >= too_large.max {
         let max = too_large.max.saturating_sub(1);
         return Err(CreatePartitionsError::TooMany { max });

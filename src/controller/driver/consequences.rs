@@ -1,7 +1,9 @@
-//! Reports in log messages and counters how each of the controller's decisions affects leaders, ISRs and brokers.
+//! Reports in log messages and counters how each of the controller's decisions affects leaders,
+//! ISRs and brokers.
 //!
 //! - Effects are reported only after the decision's records have been applied.
-//! - A log line names the first few affected partitions and counts the rest. Each new reassignment gets its own line.
+//! - A log line names the first few affected partitions and counts the rest. Each new reassignment
+//!   gets its own line.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -23,11 +25,13 @@ use crate::command::Checkup;
 use crate::command::{BrokerState, ChangeBroker, Heartbeat};
 use crate::{Command, PartitionKey};
 
-/// The effects of one controller command on partitions, brokers and topics, collected for log lines and counters.
+/// The effects of one controller command on partitions, brokers and topics, collected for log lines
+/// and counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct CommandEffects {
     shrunk: Listing,
-    /// Whether a replica has left an ISR for a reason other than its broker being *sidelined* (marked as slow or unreachable).
+    /// Whether a replica has left an ISR for a reason other than its broker being *sidelined*
+    /// (marked as slow or unreachable).
     has_unsidelined_isr_removal: bool,
     grown: Listing,
     clean: Listing,
@@ -38,7 +42,8 @@ pub(super) struct CommandEffects {
     handing_over: Listing,
     /// Whether a pending leadership handover has ended for at least one partition.
     has_handed_over: bool,
-    /// The reassignments that started or got new target replicas. Each item is a log message and, if known, the reason for the move.
+    /// The reassignments that started or got new target replicas. Each item is a log message and,
+    /// if known, the reason for the move.
     moves: Vec<(String, Option<String>)>,
     /// The reassignments that completed or were cancelled.
     moved: Listing,
@@ -69,14 +74,15 @@ enum ChangeCause {
     Operator,
 }
 
-/// Formats partitions as a field of a log message. An empty list yields `None`, which omits the field.
+/// Formats partitions as a field of a log message. An empty list yields `None`, which omits the
+/// field.
 fn optional_log_field(partitions: &Listing) -> Option<tracing::field::DisplayValue<&Listing>> {
     (partitions.count() > 0).then(|| tracing::field::display(partitions))
 }
 
 impl CommandEffects {
-    /// Collects the effects of `records`, which turned `before` into `after`. `lossless` holds the partitions whose unclean recovery is
-    /// known to lose no records.
+    /// Collects the effects of `records`, which turned `before` into `after`. `lossless` holds the
+    /// partitions whose unclean recovery is known to lose no records.
     pub(super) fn from_records(
         before: &MetadataImage,
         after: &MetadataImage,
@@ -159,8 +165,9 @@ impl CommandEffects {
         found
     }
 
-    /// Sets `restored` if `command` registers a broker that started from an older copy of its data. This needs its own warning, because
-    /// the broker's single-replica partitions may have lost records even though their elections count as clean.
+    /// Sets `restored` if `command` registers a broker that started from an older copy of its data.
+    /// This needs its own warning, because the broker's single-replica partitions may have lost
+    /// records even though their elections count as clean.
     pub(super) fn detect_restart_from_older_data(
         &mut self,
         before: &MetadataImage,
@@ -223,7 +230,8 @@ impl CommandEffects {
         } else if new.recovery_state == RecoveryState::Recovering && !is_lossless {
             &mut self.unclean
         } else {
-            // This election is clean too: the leader has the most complete log after a crash, or joined the ISR in this very change.
+            // This election is clean too: the leader has the most complete log after a crash, or
+            // joined the ISR in this very change.
             &mut self.clean
         };
         elections.add(format_args!(
@@ -369,8 +377,9 @@ impl CommandEffects {
             ChangeCause::Leader if self.shrunk.count() == 0 => "a follower has caught up",
             ChangeCause::Leader => "one follower is lagging, and another has caught up",
             ChangeCause::Unfenced => "a broker is ready and was unfenced",
-            // While the controller processes a broker's report about a replica's directory, it may also drop slow or unreachable
-            // brokers from the ISR. If only such brokers have left the ISR, give that as the cause instead of a disk failure.
+            // While the controller processes a broker's report about a replica's directory, it may
+            // also drop slow or unreachable brokers from the ISR. If only such brokers have left
+            // the ISR, give that as the cause instead of a disk failure.
             ChangeCause::Replica
                 if self.shrunk.count() > 0 && !self.has_unsidelined_isr_removal =>
             {
@@ -485,8 +494,8 @@ fn replica_distribution(image: &MetadataImage) -> Standing {
     standing
 }
 
-/// Whether a partition's only replica has returned with its previous log. A replica that an operator elected does not count, because it may
-/// have lost its disk.
+/// Whether a partition's only replica has returned with its previous log. A replica that an
+/// operator elected does not count, because it may have lost its disk.
 fn has_sole_replica_returned(old: &PartitionImage, new: &PartitionImage) -> bool {
     let is_chosen = new.unclean_epoch == Some(new.leader_epoch);
     old.replicas.len() == 1 && old.last_known_elr == old.replicas && !is_chosen
@@ -518,7 +527,8 @@ mod tests {
     const TOPIC: [u8; 16] = [7; 16];
     const DIRECTORY: [u8; 16] = [0x90; 16];
 
-    /// An image with the topic "t", whose partitions have replicas on brokers 1 to 3. The first member of `isr` leads.
+    /// An image with the topic "t", whose partitions have replicas on brokers 1 to 3. The first
+    /// member of `isr` leads.
     fn image_with_topic(partitions: i32, isr: &[i32], elr: &[i32]) -> MetadataImage {
         let leader = isr.first().copied().unwrap_or(-1);
         let mut image = MetadataImage::default();
@@ -565,7 +575,8 @@ mod tests {
         })
     }
 
-    /// The counters are, in order: ISR shrinks, ISR expansions, clean elections, ELR elections, unclean elections, leaderless partitions.
+    /// The counters are, in order: ISR shrinks, ISR expansions, clean elections, ELR elections,
+    /// unclean elections, leaderless partitions.
     fn effects_and_counter_values(
         before: &MetadataImage,
         records: &[Record],
@@ -631,7 +642,8 @@ mod tests {
         assert_eq!(found.unclean.to_string(), "t-0 by 3 (epoch 5)");
     }
 
-    /// Regression: a `kill -9` of the last in-sync replicas, or of a one-node cluster, raised the alert for lost records.
+    /// Regression: a `kill -9` of the last in-sync replicas, or of a one-node cluster, raised the
+    /// alert for lost records.
     #[test]
     fn an_election_after_a_crash_is_unclean_only_if_it_can_lose_records() {
         let mut records = [isr_change_record(0, &[1], &[], Some(1))];
@@ -754,8 +766,9 @@ mod tests {
                 found.describe_cause(ChangeCause::Replica).contains(cause),
                 "{cause}"
             );
-            // For `ChangeCause::Directory`, the message names the data directory even if the metadata image lists that directory as online.
-            // The image lists a failed directory as online until all its replicas have left their ISRs.
+            // For `ChangeCause::Directory`, the message names the data directory even if the
+            // metadata image lists that directory as online. The image lists a failed directory as
+            // online until all its replicas have left their ISRs.
             assert!(
                 found
                     .describe_cause(ChangeCause::Directory)

@@ -1,10 +1,12 @@
 //! Splits records into entries of the quorum's log (pure).
 //!
-//! An operation on many topics or brokers need not be atomic, because Kafka's protocol allows partial success. Such an operation can
-//! therefore span several entries, provided that each entry leaves a consistent image. For example, these records stay in one entry:
+//! An operation on many topics or brokers need not be atomic, because Kafka's protocol allows
+//! partial success. Such an operation can therefore span several entries, provided that each entry
+//! leaves a consistent image. For example, these records stay in one entry:
 //!
 //! - a new topic with its configs and partitions;
-//! - the changed configs of one resource, with the records that mark its throttles for removal after the replica moves;
+//! - the changed configs of one resource, with the records that mark its throttles for removal
+//!   after the replica moves;
 //! - the new phase of a mirrored topic and its new leader epochs;
 //! - a mirror with its ACLs and quotas.
 
@@ -21,8 +23,8 @@ pub(super) struct EntryRecords {
     pub(super) size: usize,
 }
 
-/// Splits records into Raft log entries, preserving their order. Records that must be applied atomically go into the same entry, even
-/// if that entry then exceeds the size limit.
+/// Splits records into Raft log entries, preserving their order. Records that must be applied
+/// atomically go into the same entry, even if that entry then exceeds the size limit.
 pub(super) fn split_into_entries(records: Vec<Record>) -> Vec<EntryRecords> {
     let mut parts = Vec::new();
     let mut open = EntryRecords::default();
@@ -42,8 +44,9 @@ pub(super) fn split_into_entries(records: Vec<Record>) -> Vec<EntryRecords> {
     parts
 }
 
-/// Adds the records in `whole`, which must stay together, to `open`, the Raft entry that is being filled. If they do not fit, the
-/// entry's existing records are first moved to `parts`, the list of finished entries.
+/// Adds the records in `whole`, which must stay together, to `open`, the Raft entry that is being
+/// filled. If they do not fit, the entry's existing records are first moved to `parts`, the list of
+/// finished entries.
 fn add_records_without_splitting(
     parts: &mut Vec<EntryRecords>,
     open: &mut EntryRecords,
@@ -56,7 +59,8 @@ fn add_records_without_splitting(
     open.records.extend(whole.records);
 }
 
-/// Whether `record` must go into the same Raft entry as the earlier record `first`, so that both are committed atomically.
+/// Whether `record` must go into the same Raft entry as the earlier record `first`, so that both
+/// are committed atomically.
 fn must_share_raft_entry(first: &Record, record: &Record) -> bool {
     match (first, record) {
         (
@@ -72,13 +76,15 @@ fn must_share_raft_entry(first: &Record, record: &Record) -> bool {
             Record::Topic { id, .. } | Record::TopicDeletion { id, .. },
             Record::Config { resource, .. },
         ) => *resource == Resource::Topic(*id),
-        // The record that restores a topic must share an entry with the records that clear its partitions' former leaders. The elections
-        // of new leaders may go into a later entry: if that entry is lost, the brokers' next heartbeats trigger the elections again.
+        // The record that restores a topic must share an entry with the records that clear its
+        // partitions' former leaders. The elections of new leaders may go into a later entry: if
+        // that entry is lost, the brokers' next heartbeats trigger the elections again.
         (Record::TopicRestoration { id, .. }, Record::PartitionChange(change)) => {
             *id == change.topic && change.leader == Some(BrokerId::to_wire(None))
         }
-        // `HAD_FIRST_ADMINISTRATOR` says that the first administrator was created, so it is atomic with the records that create that user.
-        // If the key were committed without them, the cluster would never create the user.
+        // `HAD_FIRST_ADMINISTRATOR` says that the first administrator was created, so it is atomic
+        // with the records that create that user. If the key were committed without them, the
+        // cluster would never create the user.
         (Record::Config { key, .. }, Record::Administrator { .. } | Record::Credential { .. }) => {
             key == HAD_FIRST_ADMINISTRATOR
         }
@@ -87,7 +93,8 @@ fn must_share_raft_entry(first: &Record, record: &Record) -> bool {
         }
         // A partition change must be committed together with these records:
         // - `UncleanElection`, because without it a follower would refuse to follow the new leader.
-        // - `Handover`, which asks the leader to step down, because it is valid for only one partition epoch.
+        // - `Handover`, which asks the leader to step down, because it is valid for only one
+        //   partition epoch.
         (Record::PartitionChange(_), Record::UncleanElection { .. } | Record::Handover { .. })
         | (
             Record::Mirror { .. },
@@ -222,8 +229,9 @@ mod tests {
     use super::*;
     use crate::decide::RECORDS_PER_STEP_MAX;
 
-    /// How many bytes a Raft entry may have beyond `GROUP_SIZE_MAX`. That limit applies to the estimated size of the records, so this
-    /// allows for the entry's header and for an estimate that is too low.
+    /// How many bytes a Raft entry may have beyond `GROUP_SIZE_MAX`. That limit applies to the
+    /// estimated size of the records, so this allows for the entry's header and for an estimate
+    /// that is too low.
     const ENTRY_OVERHEAD_BYTES_MAX: usize = 64 << 10;
 
     fn encoded_size_of_copies(record: &Record, count: usize) -> usize {
@@ -249,8 +257,8 @@ mod tests {
         }
     }
 
-    /// A large change is committed in steps of `RECORDS_PER_STEP_MAX` records. Each step must fit into one Raft entry, even under the
-    /// entry size limit of older releases.
+    /// A large change is committed in steps of `RECORDS_PER_STEP_MAX` records. Each step must fit
+    /// into one Raft entry, even under the entry size limit of older releases.
     #[test]
     fn the_largest_batch_of_partition_changes_fits_in_one_raft_entry() {
         let change = PartitionChange {

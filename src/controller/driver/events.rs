@@ -1,8 +1,11 @@
-//! Handles the events that wake the driver, the controller's main loop: new commands, probe results, leadership changes and timers.
+//! Handles the events that wake the driver, the controller's main loop: new commands, probe
+//! results, leadership changes and timers.
 //!
-//! - The driver reads all queued heartbeats before it expires a broker's session, and restarts the session timeout when it reads a
-//!   heartbeat. Otherwise an overloaded controller would fence healthy brokers.
-//! - Fencing has the highest priority, followed by the other urgent commands and then by admin requests.
+//! - The driver reads all queued heartbeats before it expires a broker's session, and restarts the
+//!   session timeout when it reads a heartbeat. Otherwise an overloaded controller would fence
+//!   healthy brokers.
+//! - Fencing has the highest priority, followed by the other urgent commands and then by admin
+//!   requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +26,8 @@ use crate::probe::Prober;
 
 /// The maximum interval between balancing checks while a broker is being decommissioned.
 const DECOMMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The maximum interval between balancing checks while `balance.enable` is set or an internal topic may get more replicas.
+/// The maximum interval between balancing checks while `balance.enable` is set or an internal topic
+/// may get more replicas.
 const REPLICA_BALANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// An event that wakes the driver.
@@ -32,15 +36,16 @@ enum Event {
     SuspectedBroker(SuspectedBroker),
     Probed(ProbeResult),
     Leadership,
-    /// A timer has fired: a broker session may have expired, or a balancing check or a delayed command is due.
+    /// A timer has fired: a broker session may have expired, or a balancing check or a delayed
+    /// command is due.
     Deadline,
     /// All handles were dropped, or the quorum has stopped.
     End,
 }
 
 impl<Q: Quorum, P: Prober> Driver<Q, P> {
-    /// Waits until there is a command to process, or until this node leads the quorum but is not yet the active controller. Returns false
-    /// when the driver should exit.
+    /// Waits until there is a command to process, or until this node leads the quorum but is not
+    /// yet the active controller. Returns false when the driver should exit.
     pub(super) async fn wait_for_work(&mut self) -> bool {
         loop {
             // Read the queued heartbeats before expiring any session.
@@ -88,7 +93,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Whether this node leads the quorum and has completed `ensure_active_controller` in the current term.
+    /// Whether this node leads the quorum and has completed `ensure_active_controller` in the
+    /// current term.
     fn is_active_controller(&self) -> bool {
         let leader = self.quorum.leader();
         leader.node == Some(self.node) && self.active_term == Some(leader.term)
@@ -102,7 +108,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         })
     }
 
-    /// Queues the delayed commands that are due. They move leaderships back to preferred replicas and remove unneeded throttles.
+    /// Queues the delayed commands that are due. They move leaderships back to preferred replicas
+    /// and remove unneeded throttles.
     fn queue_due_delayed_commands(&mut self) {
         if self.is_active_controller() {
             let due = self.delayed_commands.take_due_commands(clock::mono());
@@ -113,7 +120,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     /// Runs the periodic balancing check if it is due:
     ///
-    /// - Queues a `Balance` command if the metadata or the log sizes have changed since the last balancing.
+    /// - Queues a `Balance` command if the metadata or the log sizes have changed since the last
+    ///   balancing.
     /// - Queues the unregistration of each broker whose decommissioning is complete.
     fn run_balancing_check_if_due(&mut self) {
         let now = clock::mono();
@@ -140,7 +148,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     pub(super) async fn warn_if_decommission_is_blocked(&mut self, image: &Arc<MetadataImage>) {
         let mut obstacle = None;
         if image.leaving().any(|broker| image.has_any_replica(broker)) {
-            // Run the check on another thread, because it can be slow: it plans the moves of all partitions.
+            // Run the check on another thread, because it can be slow: it plans the moves of all
+            // partitions.
             let image = image.clone();
             let checked = run_blocking(move || check_leaving(&image)).await;
             obstacle = checked.err().map(|error| error.to_string());
@@ -171,7 +180,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         interval.min(self.settings.balance_interval)
     }
 
-    /// Schedules the next balancing check earlier if `command` may have made one necessary, as a change to broker configs can.
+    /// Schedules the next balancing check earlier if `command` may have made one necessary, as a
+    /// change to broker configs can.
     pub(super) fn reschedule_balancing(&mut self, command: &Command) {
         if matches!(command, Command::AlterConfigs(command) if command.is_about_brokers()) {
             self.next_balance_at = MonoMillis::ZERO;
@@ -179,7 +189,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             command,
             Command::RegisterBroker(_) | Command::CreateTopics(_)
         ) {
-            // Recompute the time until the next balancing check. It is shorter if an internal topic can now get more replicas.
+            // Recompute the time until the next balancing check. It is shorter if an internal topic
+            // can now get more replicas.
             let next = clock::mono().saturating_add(self.balance_interval(&self.publisher.image()));
             self.next_balance_at = self.next_balance_at.min(next);
         }
@@ -215,8 +226,9 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.waiting.push_front(change);
     }
 
-    /// Starts probes of the brokers that were reported as possibly dead, and handles finished probes. This runs before each group of
-    /// commands, so that a steady stream of commands cannot delay failure detection.
+    /// Starts probes of the brokers that were reported as possibly dead, and handles finished
+    /// probes. This runs before each group of commands, so that a steady stream of commands cannot
+    /// delay failure detection.
     fn run_failure_detection(&mut self) {
         while let Ok(suspect) = self.requests.suspects.try_recv() {
             self.probe_suspected_broker(suspect);
@@ -252,8 +264,8 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
     }
 
-    /// Takes the registrations that conflict with a broker's live session out of `waiting`. Such a registration has to wait until a probe
-    /// shows whether the broker's previous process is dead.
+    /// Takes the registrations that conflict with a broker's live session out of `waiting`. Such a
+    /// registration has to wait until a probe shows whether the broker's previous process is dead.
     pub(super) fn defer_conflicting_registrations(&mut self) {
         let now = clock::mono();
         let image = self.publisher.image();
@@ -270,8 +282,9 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         leader.node == Some(self.node) && self.active_term != Some(leader.term)
     }
 
-    /// Moves requests from the channels into `waiting`. Once `waiting` holds `REQUEST_QUEUE_CAPACITY` requests, non-urgent requests stay in
-    /// their channel, which applies backpressure to senders.
+    /// Moves requests from the channels into `waiting`. Once `waiting` holds
+    /// `REQUEST_QUEUE_CAPACITY` requests, non-urgent requests stay in their channel, which applies
+    /// backpressure to senders.
     pub(super) fn drain_request_queues(&mut self) {
         while let Ok(request) = self.requests.urgent.try_recv() {
             self.on_request(request);

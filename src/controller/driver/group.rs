@@ -1,5 +1,6 @@
-//! Orders the waiting commands, and batches them into *groups* that are committed together. To *decide* a command is to compute its
-//! metadata records and its answer. This module is pure, and leaves waiting and proposing to the driver.
+//! Orders the waiting commands, and batches them into *groups* that are committed together. To
+//! *decide* a command is to compute its metadata records and its answer. This module is pure, and
+//! leaves waiting and proposing to the driver.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -23,12 +24,15 @@ pub fn queue_up<T: AsRef<Command>>(waiting: &mut VecDeque<T>, next: T) {
     waiting.insert(before.unwrap_or(waiting.len()), next);
 }
 
-/// The result of computing one command's metadata records. The command is part of a *group* of commands that are committed together.
+/// The result of computing one command's metadata records. The command is part of a *group* of
+/// commands that are committed together.
 #[derive(Debug)]
 pub enum Decided {
-    /// The command is complete. The controller sends this answer once the records of the whole group of commands have been applied.
+    /// The command is complete. The controller sends this answer once the records of the whole
+    /// group of commands have been applied.
     Last(Result<Outcome, ControllerError>),
-    /// The command has further steps. The next one is decided after the records of this group of commands have been applied.
+    /// The command has further steps. The next one is decided after the records of this group of
+    /// commands have been applied.
     Step,
 }
 
@@ -44,9 +48,10 @@ pub struct DecidedGroup {
 }
 
 impl DecidedGroup {
-    /// Whether the driver must separately confirm that it still leads the quorum before it answers these commands. A successful commit
-    /// proves leadership, so this is needed only if there are no records to commit. Without the confirmation, a deposed controller could
-    /// answer from stale metadata.
+    /// Whether the driver must separately confirm that it still leads the quorum before it answers
+    /// these commands. A successful commit proves leadership, so this is needed only if there are
+    /// no records to commit. Without the confirmation, a deposed controller could answer from stale
+    /// metadata.
     pub fn needs_barrier(&self) -> bool {
         self.records.is_empty()
     }
@@ -60,7 +65,8 @@ pub struct Group<'a> {
     sessions: &'a Sessions,
     /// The applied image plus the records of the commands that are already in this group.
     pending_image: MetadataImage,
-    /// The feature level of the applied metadata image, that is, without the records of the commands in this group.
+    /// The feature level of the applied metadata image, that is, without the records of the
+    /// commands in this group.
     feature_level: u16,
     records: Vec<Record>,
     decisions: Vec<Decided>,
@@ -70,7 +76,8 @@ pub struct Group<'a> {
 }
 
 impl<'a> Group<'a> {
-    /// Starts an empty group of commands, whose records will be committed together. `image` is the metadata applied so far.
+    /// Starts an empty group of commands, whose records will be committed together. `image` is the
+    /// metadata applied so far.
     pub fn new(
         settings: &'a Settings,
         image: &MetadataImage,
@@ -91,19 +98,20 @@ impl<'a> Group<'a> {
         }
     }
 
-    /// Computes the records and the result of `command`, and adds them to this group of commands, which are committed together.
-    /// Returns false if the command must wait for the next group.
+    /// Computes the records and the result of `command`, and adds them to this group of commands,
+    /// which are committed together. Returns false if the command must wait for the next group.
     pub fn add(&mut self, command: &Command) -> bool {
         if matches!(self.decisions.last(), Some(Decided::Step)) {
             return false;
         }
-        // Accept no more commands once one has changed the feature level. All records of this group of commands are encoded in the format
-        // of the level before that change.
+        // Accept no more commands once one has changed the feature level. All records of this group
+        // of commands are encoded in the format of the level before that change.
         if self.pending_image.feature_level() != self.feature_level {
             return false;
         }
-        // If this group of commands already registers the broker, defer its second registration to the next group. Otherwise the two
-        // registrations would have the same `registered_at`, because a group produces only one image version.
+        // If this group of commands already registers the broker, defer its second registration to
+        // the next group. Otherwise the two registrations would have the same `registered_at`,
+        // because a group produces only one image version.
         if let Command::RegisterBroker(register) = command
             && !self.registered.insert(register.broker)
         {

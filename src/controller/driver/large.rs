@@ -1,5 +1,5 @@
-//! Uses a separate thread to compute the metadata records of commands that affect many partitions. This keeps the quorum's thread free
-//! for Raft heartbeats.
+//! Uses a separate thread to compute the metadata records of commands that affect many partitions.
+//! This keeps the quorum's thread free for Raft heartbeats.
 
 use ottla_metadata::MetadataImage;
 
@@ -7,11 +7,12 @@ use crate::Command;
 use crate::command::AlterKeptTopics;
 use crate::decide::Settings;
 
-/// A command that involves more partitions than this is decided on a separate thread. On the quorum's own thread, it could delay Raft
-/// heartbeats.
+/// A command that involves more partitions than this is decided on a separate thread. On the
+/// quorum's own thread, it could delay Raft heartbeats.
 const SMALL_COMMAND_PARTITIONS_MAX: usize = 2_000;
 
-/// Whether deciding `command` may involve more than `SMALL_COMMAND_PARTITIONS_MAX` partitions, by a rough estimate.
+/// Whether deciding `command` may involve more than `SMALL_COMMAND_PARTITIONS_MAX` partitions, by a
+/// rough estimate.
 pub(super) fn may_involve_many_partitions(
     settings: &Settings,
     image: &MetadataImage,
@@ -51,7 +52,8 @@ pub(super) fn may_involve_many_partitions(
                 load.awaited
             }
         }
-        // These commands count as small: they change no partitions, or brokers send them in limited batches.
+        // These commands count as small: they change no partitions, or brokers send them in limited
+        // batches.
         Command::AlterPartition(_)
         | Command::AssignReplicas(_)
         | Command::AlterNodes(_)
@@ -69,7 +71,8 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     match done.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(result) => result,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // `work` was cancelled because the runtime is shutting down. Wait until the runtime drops this task too.
+        // `work` was cancelled because the runtime is shutting down. Wait until the runtime drops
+        // this task too.
         Err(Err(_)) => std::future::pending().await,
     }
 }

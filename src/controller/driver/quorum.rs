@@ -1,4 +1,5 @@
-//! The driver's interface to the quorum. It is kept small, so that tests can replace it with a fake.
+//! The driver's interface to the quorum. It is kept small, so that tests can replace it with a
+//! fake.
 
 use std::pin::Pin;
 
@@ -10,7 +11,8 @@ use tokio::sync::watch;
 /// Why a quorum operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumError {
-    /// This node is not the leader, or could not confirm its leadership with a majority. Nothing was written.
+    /// This node is not the leader, or could not confirm its leadership with a majority. Nothing
+    /// was written.
     #[error("this node does not lead the quorum")]
     NotLeader {
         /// The current leader, if known.
@@ -56,7 +58,8 @@ pub trait Quorum {
     /// Appends an entry and returns the state machine's answer once this node has applied it.
     async fn propose(&self, entry: Vec<u8>) -> Result<Vec<u8>, QuorumError>;
 
-    /// Confirms that this node still leads, and waits until it has applied every entry committed before the call (invariant Q3).
+    /// Confirms that this node still leads, and waits until it has applied every entry committed
+    /// before the call (invariant Q3).
     async fn barrier(&self) -> Result<(), QuorumError>;
 
     /// The current term and leader.
@@ -65,7 +68,8 @@ pub trait Quorum {
     /// Whether the node is a voter.
     fn has_vote(&self, node: BrokerId) -> bool;
 
-    /// Waits until the leader or the term changes. Returns false once the quorum has stopped. Cancel safe.
+    /// Waits until the leader or the term changes. Returns false once the quorum has stopped.
+    /// Cancel safe.
     async fn leadership_changed(&mut self) -> bool;
 }
 
@@ -112,7 +116,8 @@ impl Quorum for RaftQuorum {
             Err(BarrierError::NotLeader { leader }) => Err(QuorumError::NotLeader {
                 leader: leader.and_then(to_broker_id),
             }),
-            // Report `NotLeader` rather than `OutcomeUnknown`, because a leadership check appends nothing to the log.
+            // Report `NotLeader` rather than `OutcomeUnknown`, because a leadership check appends
+            // nothing to the log.
             Err(BarrierError::NoQuorum) => Err(QuorumError::NotLeader { leader: None }),
             Err(BarrierError::Stopped(_)) => Err(QuorumError::Stopped),
         }
@@ -141,13 +146,14 @@ pub trait QuorumView: std::fmt::Debug + Send + Sync {
     /// A snapshot of the quorum's current state.
     fn metrics(&self) -> ottla_raft::Metrics;
 
-    /// The current leader, if known. This default builds the full metrics, so `RaftView` overrides it with a cheaper lookup.
+    /// The current leader, if known. This default builds the full metrics, so `RaftView` overrides
+    /// it with a cheaper lookup.
     fn leader(&self) -> Option<BrokerId> {
         self.metrics().leader.and_then(to_broker_id)
     }
 
-    /// Changes the quorum's voters or its leader at an operator's request, and waits for the result. Only the leader can do this. This
-    /// default implementation fails with `NotLeader`.
+    /// Changes the quorum's voters or its leader at an operator's request, and waits for the
+    /// result. Only the leader can do this. This default implementation fails with `NotLeader`.
     fn order(&self, _: Order) -> Pin<Box<dyn Future<Output = Result<(), OrderError>> + Send>> {
         Box::pin(async { Err(OrderError::NotLeader) })
     }

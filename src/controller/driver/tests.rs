@@ -1,4 +1,5 @@
-//! Tests the driver with an in-memory quorum: the grouping of commands, their answers, and the loss of leadership.
+//! Tests the driver with an in-memory quorum: the grouping of commands, their answers, and the loss
+//! of leadership.
 
 use std::rc::Rc;
 
@@ -126,7 +127,8 @@ fn without_leadership_a_command_is_refused_and_not_carried_out() {
     });
 }
 
-/// If the quorum reports an unknown outcome, the driver must not report success, even if the entry was applied.
+/// If the quorum reports an unknown outcome, the driver must not report success, even if the entry
+/// was applied.
 #[test]
 fn an_unknown_outcome_is_never_reported_as_success() {
     run_with_driver(|world| async move {
@@ -191,7 +193,8 @@ fn commands_that_do_not_fit_in_one_entry_are_retried_one_at_a_time() {
     });
 }
 
-/// Regression: a request for 5000 topics exceeded the size limit of one entry, so none of the topics was created.
+/// Regression: a request for 5000 topics exceeded the size limit of one entry, so none of the
+/// topics was created.
 #[test]
 fn a_request_for_many_topics_is_split_into_several_entries() {
     run_with_driver(|world| async move {
@@ -247,7 +250,8 @@ fn large_entries_are_refused_at_a_low_feature_level() {
     });
 }
 
-/// Regression: a topic with 10 000 partitions and three replicas could be neither created nor restored, although Kafka can create it.
+/// Regression: a topic with 10 000 partitions and three replicas could be neither created nor
+/// restored, although Kafka can create it.
 #[test]
 fn a_large_topic_can_be_created_and_restored_after_deletion() {
     run_with_driver(|world| async move {
@@ -281,8 +285,8 @@ fn a_large_topic_can_be_created_and_restored_after_deletion() {
             .controller
             .alter_kept_topics(AlterKeptTopics::Restore { id, name });
         restored.await.unwrap().unwrap();
-        // One record restores the topic, and one for each of the 10 000 partitions clears its old leader. All are in one Raft entry, so
-        // no metadata image ever shows a stale leader.
+        // One record restores the topic, and one for each of the 10 000 partitions clears its old
+        // leader. All are in one Raft entry, so no metadata image ever shows a stale leader.
         assert_eq!(world.fake.entries.borrow()[before].records.len(), 10_001);
         let image = world.publisher.image();
         let led = image.topics().loads().map(|(_, load)| load.led);
@@ -371,8 +375,9 @@ fn a_stopped_error_from_the_quorum_fails_only_the_proposed_command() {
     });
 }
 
-/// KAFKA-15489: the quorum's leader notices only after a delay that it has lost its majority. Another controller may have changed the
-/// metadata by then, so the old leader must refuse even a command that changes nothing.
+/// KAFKA-15489: the quorum's leader notices only after a delay that it has lost its majority.
+/// Another controller may have changed the metadata by then, so the old leader must refuse even a
+/// command that changes nothing.
 #[test]
 fn a_leader_without_a_majority_fails_every_command() {
     run_with_driver(|world| async move {

@@ -1,10 +1,13 @@
-//! Detects dead brokers by probing them. A probe is a test connection to the broker's address, and runs in its own task.
+//! Detects dead brokers by probing them. A probe is a test connection to the broker's address, and
+//! runs in its own task.
 //!
-//! - If a broker registers while its previous process may still be running, the registration waits for a probe of that process. No other
-//!   command waits for a probe.
-//! - After a refused connection the broker counts as dead. Any other result proves nothing, because a process takes a while to exit and a
-//!   probe can time out. A suspected broker is therefore probed again until its session is extended or expires.
-//! - The command that fences a dead broker carries the probed broker epoch, so it cannot affect a process that registered later.
+//! - If a broker registers while its previous process may still be running, the registration waits
+//!   for a probe of that process. No other command waits for a probe.
+//! - After a refused connection the broker counts as dead. Any other result proves nothing, because
+//!   a process takes a while to exit and a probe can time out. A suspected broker is therefore
+//!   probed again until its session is extended or expires.
+//! - The command that fences a dead broker carries the probed broker epoch, so it cannot affect a
+//!   process that registered later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,16 +33,18 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) struct FailureDetector<P> {
     node: BrokerId,
     prober: P,
-    /// The name of the inter-broker listener, which probes connect to. They avoid the addresses advertised to clients, because such an
-    /// address might resolve to the controller's own host instead of the broker's.
+    /// The name of the inter-broker listener, which probes connect to. They avoid the addresses
+    /// advertised to clients, because such an address might resolve to the controller's own host
+    /// instead of the broker's.
     listener: String,
     pub(super) sessions: Sessions,
     running_probes: BTreeSet<SuspectedBroker>,
-    /// The brokers that may have died. The value is the session deadline that the broker had when it became suspect. If its deadline has
-    /// changed since then, the broker has sent a heartbeat, and probing stops.
+    /// The brokers that may have died. The value is the session deadline that the broker had when
+    /// it became suspect. If its deadline has changed since then, the broker has sent a heartbeat,
+    /// and probing stops.
     suspected: BTreeMap<SuspectedBroker, MonoMillis>,
-    /// Registration requests for a broker id that an earlier process still holds. They wait until a probe shows whether that process
-    /// is dead.
+    /// Registration requests for a broker id that an earlier process still holds. They wait until a
+    /// probe shows whether that process is dead.
     deferred_registrations: BTreeMap<BrokerId, Vec<Request>>,
     result_sender: mpsc::Sender<ProbeResult>,
     result_receiver: mpsc::Receiver<ProbeResult>,
@@ -67,8 +72,8 @@ impl<P: Prober> FailureDetector<P> {
         }
     }
 
-    /// Starts a new session for every broker when this node becomes the controller. Also starts probing the unfenced brokers on other
-    /// nodes, in case one of them has died.
+    /// Starts a new session for every broker when this node becomes the controller. Also starts
+    /// probing the unfenced brokers on other nodes, in case one of them has died.
     pub(super) fn on_activation(&mut self, now: MonoMillis, image: &MetadataImage) {
         self.sessions.activate(now, image);
         self.suspected.clear();
@@ -81,8 +86,8 @@ impl<P: Prober> FailureDetector<P> {
         }
     }
 
-    /// Starts probing a broker whose process may have died, by connecting to its address. Does nothing if the controller would not fence
-    /// the broker even if that connection were refused.
+    /// Starts probing a broker whose process may have died, by connecting to its address. Does
+    /// nothing if the controller would not fence the broker even if that connection were refused.
     pub(super) fn start_probing_if_fenceable(
         &mut self,
         now: MonoMillis,
@@ -97,8 +102,9 @@ impl<P: Prober> FailureDetector<P> {
         }
     }
 
-    /// Intercepts the registration of a broker whose previous process may still be running, and returns `None`. The registration waits
-    /// until that process has been probed, or is refused if the process has no address to probe. Any other request is returned unchanged.
+    /// Intercepts the registration of a broker whose previous process may still be running, and
+    /// returns `None`. The registration waits until that process has been probed, or is refused if
+    /// the process has no address to probe. Any other request is returned unchanged.
     pub(super) fn intercept_conflicting_registration(
         &mut self,
         now: MonoMillis,
@@ -137,7 +143,8 @@ impl<P: Prober> FailureDetector<P> {
         self.result_receiver.try_recv().ok()
     }
 
-    /// Handles a probe's result. Returns the waiting registrations that may now proceed, and the broker to fence, if any.
+    /// Handles a probe's result. Returns the waiting registrations that may now proceed, and the
+    /// broker to fence, if any.
     pub(super) fn handle_probe_result(
         &mut self,
         now: MonoMillis,
@@ -154,8 +161,8 @@ impl<P: Prober> FailureDetector<P> {
         let suspected = self.suspected.remove(&suspect);
         if is_gone {
             if !deferred.is_empty() {
-                // The broker's old process is dead, and a new one is waiting to register. End the old session, which would block that
-                // registration.
+                // The broker's old process is dead, and a new one is waiting to register. End the
+                // old session, which would block that registration.
                 self.sessions.end(suspect.broker, suspect.epoch);
             }
             let found = self
@@ -176,8 +183,9 @@ impl<P: Prober> FailureDetector<P> {
         (Vec::new(), None)
     }
 
-    /// Removes and returns the broker registrations that are on hold while a probe checks whether the broker's previous process is still
-    /// running. The driver refuses them when it cannot act as the controller.
+    /// Removes and returns the broker registrations that are on hold while a probe checks whether
+    /// the broker's previous process is still running. The driver refuses them when it cannot act
+    /// as the controller.
     pub(super) fn take_deferred_registrations(&mut self) -> Vec<Request> {
         let deferred = std::mem::take(&mut self.deferred_registrations);
         deferred.into_values().flatten().collect()

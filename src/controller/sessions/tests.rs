@@ -64,7 +64,8 @@ fn take_expired_broker(sessions: &mut Sessions, now: u64, image: &MetadataImage)
     taken.map(|(id, _)| id.get())
 }
 
-/// Under load, heartbeats wait in the controller's queue. The session timeout restarts when a heartbeat is dequeued, not when it is sent.
+/// Under load, heartbeats wait in the controller's queue. The session timeout restarts when a
+/// heartbeat is dequeued, not when it is sent.
 #[test]
 fn a_session_timeout_counts_from_when_the_heartbeat_is_dequeued() {
     let image = image_with_brokers(1);
@@ -74,8 +75,9 @@ fn a_session_timeout_counts_from_when_the_heartbeat_is_dequeued() {
     assert_eq!(take_expired_broker(&mut sessions, 251, &image), Some(1));
 }
 
-/// Regression: a 7 s network outage could fence a broker despite a session timeout of 9 s. The timeout ran from the last heartbeat, which
-/// could be a whole heartbeat interval before the outage.
+/// Regression: a 7 s network outage could fence a broker despite a session timeout of 9 s. The
+/// timeout ran from the last heartbeat, which could be a whole heartbeat interval before the
+/// outage.
 #[test]
 fn the_session_of_a_silent_broker_counts_from_the_start_of_its_silence() {
     let image = image_with_brokers(1);
@@ -152,7 +154,8 @@ fn a_heartbeat_with_a_stale_epoch_is_ignored() {
     set_broker_state(&mut image, 1, BrokerState::Unfenced);
     sessions.observe(at_ms(50), &image);
     sessions.touch(at_ms(90), &old);
-    // The new process's 100 ms session started at 50 ms. The old process's heartbeat at 90 ms did not renew it.
+    // The new process's 100 ms session started at 50 ms. The old process's heartbeat at 90 ms did
+    // not renew it.
     assert_eq!(sessions.next_deadline(&image), Some(at_ms(150)));
 }
 
@@ -184,8 +187,9 @@ fn a_registration_from_another_disk_conflicts_only_with_a_live_session() {
     assert!(!rival(0, &image, &other_disk));
 }
 
-/// The controller fences a broker whose address refuses a test connection (a probe). However, the network may also refuse connections
-/// to a live broker. If the fenced broker sends a heartbeat, probing is therefore suspended for a while, to avoid fencing it repeatedly.
+/// The controller fences a broker whose address refuses a test connection (a probe). However, the
+/// network may also refuse connections to a live broker. If the fenced broker sends a heartbeat,
+/// probing is therefore suspended for a while, to avoid fencing it repeatedly.
 #[test]
 fn probing_pauses_for_a_session_timeout_if_a_broker_presumed_dead_sends_a_heartbeat() {
     let mut image = image_with_brokers(1);
@@ -198,7 +202,8 @@ fn probing_pauses_for_a_session_timeout_if_a_broker_presumed_dead_sends_a_heartb
     };
     assert!(is_suspect(&sessions, 0, &image));
     sessions.fenced_by_probe(at_ms(0), broker(1), epoch);
-    // If the fencing has not taken effect after `FENCE_RETRY_PAUSE` (500 ms), the session expires, so that the fencing is retried.
+    // If the fencing has not taken effect after `FENCE_RETRY_PAUSE` (500 ms), the session expires,
+    // so that the fencing is retried.
     assert_eq!(
         take_expired_broker(&mut sessions.clone(), 500, &image),
         Some(1)
@@ -237,7 +242,8 @@ proptest! {
             let first = silent(&heard);
             prop_assert_eq!(take_expired_broker(&mut sessions.clone(), now, &image), first);
             if let Some(first) = first {
-                // Renew the expired session instead of fencing the broker, so that the image can stay unchanged.
+                // Renew the expired session instead of fencing the broker, so that the image can
+                // stay unchanged.
                 sessions.touch(at_ms(now), &heartbeat_from(&image, first));
                 heard.insert(first, now);
             }

@@ -1,5 +1,5 @@
-//! Tests the controller with a real single-node quorum. A restart keeps the acknowledged changes and rebuilds the same metadata image
-//! (invariant M1). A restarted broker gets a higher epoch.
+//! Tests the controller with a real single-node quorum. A restart keeps the acknowledged changes
+//! and rebuilds the same metadata image (invariant M1). A restarted broker gets a higher epoch.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
@@ -172,7 +172,8 @@ async fn acknowledged_changes_survive_restarts() {
     assert!(image.version() > before.version());
     let digest = node.stop().await.digest();
 
-    // Restart only the quorum, so that no controller adds records. Loading the snapshot and replaying the log must give the same image.
+    // Restart only the quorum, so that no controller adds records. Loading the snapshot and
+    // replaying the log must give the same image.
     let publisher = Publisher::default();
     let machine = MetadataMachine::new(publisher.clone(), Box::new(|error| panic!("{error}")));
     let config = RaftConfig::new(ClusterId([1; 16]), NodeId(1), DirectoryId([7; 16]));

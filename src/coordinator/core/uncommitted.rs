@@ -1,6 +1,8 @@
-//! Tracks the uncommitted batches of one coordinator partition, and the requests that wait for the batches to be committed.
+//! Tracks the uncommitted batches of one coordinator partition, and the requests that wait for the
+//! batches to be committed.
 //!
-//! Batches are committed in the order of their ids, so waiting for one batch also means waiting for all earlier batches.
+//! Batches are committed in the order of their ids, so waiting for one batch also means waiting for
+//! all earlier batches.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,10 +14,12 @@ use super::BatchId;
 #[derive(Clone, Debug)]
 struct UncommittedBatch<Contents> {
     id: BatchId,
-    /// The changes that take effect when the batch is committed. `None` if the log has refused the batch.
+    /// The changes that take effect when the batch is committed. `None` if the log has refused the
+    /// batch.
     contents: Option<Contents>,
     record_count: usize,
-    /// The offset after the batch's last record. `None` until the batch is appended, and 0 if the log has refused it.
+    /// The offset after the batch's last record. `None` until the batch is appended, and 0 if the
+    /// log has refused it.
     end: Option<Offset>,
 }
 
@@ -30,14 +34,16 @@ pub struct Reached<Contents, Waiter> {
     pub waiters: Vec<Waiter>,
 }
 
-/// The queue of uncommitted batches. `Contents` holds the changes that take effect when a batch is committed.
+/// The queue of uncommitted batches. `Contents` holds the changes that take effect when a batch is
+/// committed.
 #[derive(Clone, Debug)]
 pub struct Uncommitted<Contents, Waiter> {
     batches: VecDeque<UncommittedBatch<Contents>>,
     next: BatchId,
     record_count: usize,
     waiters: BTreeMap<BatchId, Vec<Waiter>>,
-    /// The time at which each batch's waiters time out. The queue is sorted by time, because all waiters have the same timeout.
+    /// The time at which each batch's waiters time out. The queue is sorted by time, because all
+    /// waiters have the same timeout.
     timeouts: VecDeque<(MonoMillis, BatchId)>,
 }
 
@@ -54,7 +60,8 @@ impl<Contents, Waiter> Default for Uncommitted<Contents, Waiter> {
 }
 
 impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
-    /// The id that the next batch will get. Waiters can register for that batch before it is pushed.
+    /// The id that the next batch will get. Waiters can register for that batch before it is
+    /// pushed.
     pub fn next(&self) -> BatchId {
         self.next
     }
@@ -83,7 +90,8 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         id
     }
 
-    /// Registers a waiter for a batch. All waiters of a batch time out together, at the `until` of the first waiter.
+    /// Registers a waiter for a batch. All waiters of a batch time out together, at the `until` of
+    /// the first waiter.
     pub fn wait(&mut self, id: BatchId, until: MonoMillis, waiter: Waiter) {
         let waiters = self.waiters.entry(id).or_default();
         if waiters.is_empty() {
@@ -96,15 +104,17 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         self.batches.iter_mut().find(|batch| batch.id == id)
     }
 
-    /// Records that the batch has been appended to the log. `end` is the batch's last offset plus one.
+    /// Records that the batch has been appended to the log. `end` is the batch's last offset plus
+    /// one.
     pub fn appended(&mut self, id: BatchId, end: Offset) {
         if let Some(batch) = self.batch_mut(id) {
             batch.end = Some(end);
         }
     }
 
-    /// Marks the batch as refused by the log, and returns its contents. The requests that wait for the batch stay queued. The method
-    /// `committed` returns them once all earlier batches are committed.
+    /// Marks the batch as refused by the log, and returns its contents. The requests that wait for
+    /// the batch stay queued. The method `committed` returns them once all earlier batches are
+    /// committed.
     pub fn refused(&mut self, id: BatchId) -> Option<Contents> {
         let batch = self.batch_mut(id)?;
         batch.end = Some(Offset::ZERO);
@@ -116,7 +126,8 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
         self.waiters.get_mut(&id).into_iter().flatten()
     }
 
-    /// Removes the batches below `high_watermark` and returns them with their waiters. Returns `None` if there are no such batches.
+    /// Removes the batches below `high_watermark` and returns them with their waiters. Returns
+    /// `None` if there are no such batches.
     pub fn committed(&mut self, high_watermark: Offset) -> Option<Reached<Contents, Waiter>> {
         let is_committed = |batch: &mut UncommittedBatch<Contents>| {
             batch.end.is_some_and(|end| end <= high_watermark)

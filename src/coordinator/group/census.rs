@@ -1,8 +1,10 @@
-//! Decides which groups get their lag measured when a node has too many to measure them all. Pure: it uses no I/O and no clock.
+//! Decides which groups get their lag measured when a node has too many to measure them all. Pure:
+//! it uses no I/O and no clock.
 //!
-//! There are three priority classes: groups with members, empty groups and empty share groups. Each class has its own limits, so abandoned
-//! groups never displace a group with members. Within a class, the most recently active groups come first, because lag alerts matter most
-//! for a consumer that has just died.
+//! There are three priority classes: groups with members, empty groups and empty share groups. Each
+//! class has its own limits, so abandoned groups never displace a group with members. Within a
+//! class, the most recently active groups come first, because lag alerts matter most for a consumer
+//! that has just died.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,21 +14,22 @@ use ottla_storage::time::WallMillis;
 use super::groups::footprint::GroupSizeAndState;
 use super::names::GroupId;
 
-/// Determines which groups get their lag measured if a node has too many groups to measure them all. The variants are listed from the
-/// highest priority to the lowest.
+/// Determines which groups get their lag measured if a node has too many groups to measure them
+/// all. The variants are listed from the highest priority to the lowest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum LagMetricsPriority {
     WithMembers,
     Empty,
-    /// Share groups without members. Measuring their lag is expensive, because it takes a separate call for each group.
+    /// Share groups without members. Measuring their lag is expensive, because it takes a separate
+    /// call for each group.
     EmptyShare,
 }
 
 impl LagMetricsPriority {
     const ALL: [Self; 3] = [Self::WithMembers, Self::Empty, Self::EmptyShare];
 
-    /// Returns the maximum number of groups of this priority whose lag one node measures, and the maximum number of committed offsets
-    /// that those groups may have in total.
+    /// Returns the maximum number of groups of this priority whose lag one node measures, and the
+    /// maximum number of committed offsets that those groups may have in total.
     const fn limits(self) -> (usize, usize) {
         match self {
             Self::WithMembers => (10_000, 200_000),
@@ -36,7 +39,8 @@ impl LagMetricsPriority {
     }
 }
 
-/// A group that is a candidate for the lag metrics. Groups sort by priority class, and then with the most recently active first.
+/// A group that is a candidate for the lag metrics. Groups sort by priority class, and then with
+/// the most recently active first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Candidate {
     class: LagMetricsPriority,
@@ -62,8 +66,9 @@ impl Candidate {
 pub struct Census {
     /// The number of groups in each state.
     pub states: BTreeMap<&'static str, usize>,
-    /// The groups that this coordinator nominates to have their lag measured. To bound the cost, a node measures only a limited number of
-    /// groups and offsets, so `select` chooses among the nominees of all the node's coordinators.
+    /// The groups that this coordinator nominates to have their lag measured. To bound the cost, a
+    /// node measures only a limited number of groups and offsets, so `select` chooses among the
+    /// nominees of all the node's coordinators.
     pub candidates: Vec<Candidate>,
 }
 
@@ -71,12 +76,14 @@ pub struct Census {
 #[derive(Clone, Debug)]
 pub struct TakeCensus;
 
-/// A request for the listed groups and their offsets. The response is in the order of the list, and omits groups that no longer exist.
+/// A request for the listed groups and their offsets. The response is in the order of the list, and
+/// omits groups that no longer exist.
 #[derive(Clone, Debug)]
 pub struct SurveyGroups(pub Vec<GroupId>);
 
-/// Chooses the groups whose lag this node measures, from the candidates of all its coordinators. Each priority class is cut off at its
-/// maximum number of groups or offsets. The result lists the most important groups first.
+/// Chooses the groups whose lag this node measures, from the candidates of all its coordinators.
+/// Each priority class is cut off at its maximum number of groups or offsets. The result lists the
+/// most important groups first.
 pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     candidates.sort_unstable();
     let classes = candidates.chunk_by(|one, next| one.class == next.class);
@@ -84,8 +91,9 @@ pub fn select(mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     selected.cloned().collect()
 }
 
-/// Chooses which groups of one priority class get their lag measured. Takes them in order until the class's limit on groups or on committed
-/// offsets is reached. The last group may overshoot the limit on offsets, so that even a very large group can be measured.
+/// Chooses which groups of one priority class get their lag measured. Takes them in order until the
+/// class's limit on groups or on committed offsets is reached. The last group may overshoot the
+/// limit on offsets, so that even a very large group can be measured.
 fn take_groups_within_limits<'a>(
     class: impl Iterator<Item = &'a Candidate>,
 ) -> impl Iterator<Item = &'a Candidate> {
@@ -100,8 +108,9 @@ fn take_groups_within_limits<'a>(
     })
 }
 
-/// Keeps a coordinator's groups sorted by their priority for lag metrics. Lag is measured for only a limited number of groups, and
-/// the sorting lets the coordinator pick them without visiting every group.
+/// Keeps a coordinator's groups sorted by their priority for lag metrics. Lag is measured for only
+/// a limited number of groups, and the sorting lets the coordinator pick them without visiting
+/// every group.
 #[derive(Debug, Default)]
 pub(crate) struct GroupRankingForLagMetrics {
     by_id: BTreeMap<GroupId, (Candidate, &'static str)>,
@@ -110,8 +119,8 @@ pub(crate) struct GroupRankingForLagMetrics {
 }
 
 impl GroupRankingForLagMetrics {
-    /// Updates the group's priority for lag metrics, and the number of groups in each state. `footprint` is `None` if the group no
-    /// longer exists.
+    /// Updates the group's priority for lag metrics, and the number of groups in each state.
+    /// `footprint` is `None` if the group no longer exists.
     pub(crate) fn update(&mut self, id: &GroupId, footprint: Option<&GroupSizeAndState>) {
         let new =
             footprint.map(|footprint| (candidate_for_lag_metrics(id, footprint), footprint.state));
@@ -245,8 +254,9 @@ mod tests {
 
     #[test]
     fn empty_groups_are_capped_and_never_displace_groups_with_members() {
-        // Each of two coordinators has one group with a member, and many empty groups. Columns: offsets per empty group, empty groups
-        // per coordinator, and the expected total of empty groups that are selected for the lag metrics.
+        // Each of two coordinators has one group with a member, and many empty groups. Columns:
+        // offsets per empty group, empty groups per coordinator, and the expected total of empty
+        // groups that are selected for the lag metrics.
         let table = [
             (1, 2_000, 4_000),
             (1, 6_000, 5_000),

@@ -1,17 +1,21 @@
 //! A group that uses the classic protocol (pure).
 //!
-//! In a rebalance, all members send `JoinGroup`, and the coordinator starts a new generation. One member, the leader, computes the
-//! assignment, and each member gets its part with `SyncGroup`. Cooperative rebalancing (KIP-429) needs no support here: the members
-//! simply rejoin after they have revoked partitions.
+//! In a rebalance, all members send `JoinGroup`, and the coordinator starts a new generation. One
+//! member, the leader, computes the assignment, and each member gets its part with `SyncGroup`.
+//! Cooperative rebalancing (KIP-429) needs no support here: the members simply rejoin after they
+//! have revoked partitions.
 //!
-//! - Invariant C1: all members of a generation get parts of the same assignment. A generation starts only when all remaining members have
-//!   rejoined, or the rebalance timeout has passed.
-//! - Invariant C4: a heartbeat, `SyncGroup` or offset commit is refused if its member id is unknown or its generation is wrong. There are
-//!   exceptions for offset commits without a generation, such as commits to an empty group.
+//! - Invariant C1: all members of a generation get parts of the same assignment. A generation
+//!   starts only when all remaining members have rejoined, or the rebalance timeout has passed.
+//! - Invariant C4: a heartbeat, `SyncGroup` or offset commit is refused if its member id is unknown
+//!   or its generation is wrong. There are exceptions for offset commits without a generation, such
+//!   as commits to an empty group.
 //! - Every request is answered exactly once, either immediately or when its wait ends.
-//! - The caller must call [`ClassicGroup::tick`] at [`ClassicGroup::next_deadline`]. A request can make a timer due immediately.
+//! - The caller must call [`ClassicGroup::tick`] at [`ClassicGroup::next_deadline`]. A request can
+//!   make a timer due immediately.
 //!
-//! Changes take effect in memory immediately and are never rolled back. If a write fails, the group is reloaded from the log.
+//! Changes take effect in memory immediately and are never rolled back. If a write fails, the group
+//! is reloaded from the log.
 
 use std::sync::Arc;
 
@@ -59,9 +63,11 @@ enum Timer {
     Join,
     /// Ends the wait for the members' `SyncGroup` requests.
     Sync,
-    /// The `JoinGroup` requests of restarted static members are held back until this timer fires, so that they can be handled together.
+    /// The `JoinGroup` requests of restarted static members are held back until this timer fires,
+    /// so that they can be handled together.
     StaticRejoins,
-    /// Ends the session of a member, or of a client that has received a member id but has not joined with it yet.
+    /// Ends the session of a member, or of a client that has received a member id but has not
+    /// joined with it yet.
     Session(MemberId),
 }
 
@@ -70,7 +76,8 @@ enum Timer {
 pub struct ClassicGroup {
     id: GroupId,
     state: State,
-    /// When the group's state was last set. `None` for a new group, or if the group's record in the log has no such timestamp.
+    /// When the group's state was last set. `None` for a new group, or if the group's record in the
+    /// log has no such timestamp.
     state_since: Option<WallMillis>,
     generation: i32,
     /// The members' protocol type, such as `consumer`. Empty in a new group.
@@ -101,7 +108,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Rebuilds a group from its record. The caller must [start](Self::start) the group once the whole log is replayed.
+    /// Rebuilds a group from its record. The caller must [start](Self::start) the group once the
+    /// whole log is replayed.
     pub fn restored(id: GroupId, value: ClassicValue) -> Self {
         let mut group = Self::new(id);
         group.has_log_record = true;
@@ -124,10 +132,12 @@ impl ClassicGroup {
         group
     }
 
-    /// Starts every member's session timeout, after the group was loaded from the log or converted from a consumer group.
+    /// Starts every member's session timeout, after the group was loaded from the log or converted
+    /// from a consumer group.
     ///
-    /// The group rebalances if all its members lack an assignment, because the leader's `SyncGroup` may never have arrived. A group that
-    /// exceeds `group.max.size` also rebalances, and refuses the members that rejoin last.
+    /// The group rebalances if all its members lack an assignment, because the leader's `SyncGroup`
+    /// may never have arrived. A group that exceeds `group.max.size` also rebalances, and refuses
+    /// the members that rejoin last.
     pub fn start(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         for id in self.members.ids_matching(|_| true) {
             self.refresh_session(cx, &id);
@@ -150,13 +160,14 @@ impl ClassicGroup {
         self.generation
     }
 
-    /// Whether the group is in the state `Empty`. This is false during the initial rebalance delay, even if all members have left.
+    /// Whether the group is in the state `Empty`. This is false during the initial rebalance delay,
+    /// even if all members have left.
     pub fn is_empty(&self) -> bool {
         self.state == State::Empty
     }
 
-    /// Whether the group can be dropped from memory: it has no members, no pending members and no record in the log. The caller must
-    /// check for offsets separately.
+    /// Whether the group can be dropped from memory: it has no members, no pending members and no
+    /// record in the log. The caller must check for offsets separately.
     pub fn is_forgettable(&self) -> bool {
         self.is_empty() && self.members.pending_count() == 0 && !self.has_log_record
     }
@@ -208,7 +219,8 @@ impl ClassicGroup {
             + self.members.memory_bytes()
     }
 
-    /// Whether `member` or `instance` is already in the group. A member id that was issued but has not yet joined also counts.
+    /// Whether `member` or `instance` is already in the group. A member id that was issued but has
+    /// not yet joined also counts.
     pub(super) fn contains_member(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
         self.members.get(member).is_some()
             || self.members.is_pending(member)
@@ -240,8 +252,9 @@ impl ClassicGroup {
         });
     }
 
-    /// Writes the group's record with empty assignments. This stores the new generation id, so that the next coordinator cannot reuse it.
-    /// If the id were reused, a delayed `SyncGroup` from an old group leader could set the assignment of a later generation.
+    /// Writes the group's record with empty assignments. This stores the new generation id, so that
+    /// the next coordinator cannot reuse it. If the id were reused, a delayed `SyncGroup` from an
+    /// old group leader could set the assignment of a later generation.
     ///
     /// Kafka does not write this record.
     fn write_record_without_assignments(&mut self, fx: &mut Effects) {

@@ -1,18 +1,21 @@
-//! A group that uses the new consumer protocol (KIP-848), in which the coordinator assigns the partitions.
+//! A group that uses the new consumer protocol (KIP-848), in which the coordinator assigns the
+//! partitions.
 //!
-//! The coordinator computes a *target assignment*, and moves each member's *current assignment* towards it. A member advances when it
-//! sends a heartbeat, so the coordinator never has to contact it. Three epochs track this process:
+//! The coordinator computes a *target assignment*, and moves each member's *current assignment*
+//! towards it. A member advances when it sends a heartbeat, so the coordinator never has to contact
+//! it. Three epochs track this process:
 //!
 //! 1. The group epoch rises when the members, the topics or the assignor change.
 //! 2. The target's epoch is set to the group epoch when the new target is computed.
-//! 3. A member's epoch is set to the target's epoch once the member has revoked the partitions that are not in its target.
+//! 3. A member's epoch is set to the target's epoch once the member has revoked the partitions that
+//!    are not in its target.
 //!
 //! The group guarantees the following:
 //!
-//! - Invariant C1: a partition has at most one owner at any time. Another member gets the partition only after the owner has confirmed
-//!   the revocation, or is no longer in the group.
-//! - The durable state is in `durable_state`, and changes only through written records. Replaying those records yields the same group. Timers
-//!   are not durable, so `start` sets them again.
+//! - Invariant C1: a partition has at most one owner at any time. Another member gets the partition
+//!   only after the owner has confirmed the revocation, or is no longer in the group.
+//! - The durable state is in `durable_state`, and changes only through written records. Replaying
+//!   those records yields the same group. Timers are not durable, so `start` sets them again.
 
 mod assignor;
 mod classic_members;
@@ -52,10 +55,12 @@ use subscription::PatternRefreshState;
 const JOIN_EPOCH: i32 = 0;
 /// The member epoch that a client sends in a heartbeat to leave the group.
 const LEAVE_EPOCH: i32 = -1;
-/// The epoch with which a static member leaves temporarily. The member keeps this epoch until it returns.
+/// The epoch with which a static member leaves temporarily. The member keeps this epoch until it
+/// returns.
 const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// When many members time out together, they are removed in batches. This pause between batches lets the thread serve other groups.
+/// When many members time out together, they are removed in batches. This pause between batches
+/// lets the thread serve other groups.
 const PAUSE_BETWEEN_MEMBER_REMOVALS: Duration = Duration::from_millis(1);
 
 /// A consumer group.
@@ -64,19 +69,23 @@ pub struct ConsumerGroup {
     id: GroupId,
     durable_state: DurableState,
     timers: Deadlines<(MemberId, Timer)>,
-    /// Whether topics may have been created, deleted or expanded since the group last checked the hash of its subscribed topics.
+    /// Whether topics may have been created, deleted or expanded since the group last checked the
+    /// hash of its subscribed topics.
     are_topics_stale: bool,
-    /// The cached hash of the subscribed topics. It is cleared when the subscriptions or the metadata change.
+    /// The cached hash of the subscribed topics. It is cleared when the subscriptions or the
+    /// metadata change.
     cached_topics_hash: Option<i64>,
     pattern_refresh: PatternRefreshState,
-    /// After computing a large target assignment, the group computes no new one before this time. This field is ignored if the operator has
-    /// configured an assignment interval.
+    /// After computing a large target assignment, the group computes no new one before this time.
+    /// This field is ignored if the operator has configured an assignment interval.
     next_target_at: MonoMillis,
-    /// Timed-out members are removed in limited steps, with a pause in between. This is the time at which the current pause ends.
+    /// Timed-out members are removed in limited steps, with a pause in between. This is the time at
+    /// which the current pause ends.
     next_removals_at: MonoMillis,
 }
 
-/// The kinds of deadline that a member can have. A member that misses a deadline is removed from the group.
+/// The kinds of deadline that a member can have. A member that misses a deadline is removed from
+/// the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     /// The member must send a heartbeat.
@@ -104,8 +113,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Creates a group for a member that is about to join, and writes its group epoch. As in Kafka, that epoch starts at 1, and the first
-    /// join raises it to 2.
+    /// Creates a group for a member that is about to join, and writes its group epoch. As in Kafka,
+    /// that epoch starts at 1, and the first join raises it to 2.
     pub(super) fn create(id: GroupId, fx: &mut Effects) -> Self {
         let mut group = Self::new(id);
         let value = ConsumerEpochValue {
@@ -116,19 +125,22 @@ impl ConsumerGroup {
         group
     }
 
-    /// Applies the contents of one log record to the group. Records for other kinds of groups are ignored.
+    /// Applies the contents of one log record to the group. Records for other kinds of groups are
+    /// ignored.
     pub fn replay(&mut self, fact: Fact) {
         if self.durable_state.apply(fact) {
             self.cached_topics_hash = None;
         }
     }
 
-    /// Whether the group has no durable state, because none has been written yet or the group has been deleted.
+    /// Whether the group has no durable state, because none has been written yet or the group has
+    /// been deleted.
     pub fn is_nothing(&self) -> bool {
         self.durable_state.has_no_records()
     }
 
-    /// Starts the members' timers after the group was loaded from the log. Each timeout counts from now.
+    /// Starts the members' timers after the group was loaded from the log. Each timeout counts from
+    /// now.
     pub fn start(&mut self, cx: &Cx<'_>) {
         let ids: Vec<MemberId> = self.durable_state.members().keys().cloned().collect();
         for id in ids {
@@ -137,7 +149,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Records that topics may have been created, deleted or expanded. The next heartbeat checks whether this affects the group.
+    /// Records that topics may have been created, deleted or expanded. The next heartbeat checks
+    /// whether this affects the group.
     pub const fn metadata_changed(&mut self) {
         self.are_topics_stale = true;
         self.cached_topics_hash = None;
@@ -149,7 +162,8 @@ impl ConsumerGroup {
         self.timers.next().map(|at| at.max(self.next_removals_at))
     }
 
-    /// Removes the members that have missed a deadline. One call removes a limited number, and leaves the rest for a later call.
+    /// Removes the members that have missed a deadline. One call removes a limited number, and
+    /// leaves the rest for a later call.
     pub fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let mut late = Vec::new();
         while let Some((id, timer)) = self.timers.pop_due(cx.now) {
@@ -229,8 +243,9 @@ impl ConsumerGroup {
         }
     }
 
-    /// Restarts the member's rebalance timeout if the member has partitions to revoke, and otherwise cancels the timeout. Members that use
-    /// the classic protocol never get this timeout, because `Timer::Join` serves the same purpose for them.
+    /// Restarts the member's rebalance timeout if the member has partitions to revoke, and
+    /// otherwise cancels the timeout. Members that use the classic protocol never get this timeout,
+    /// because `Timer::Join` serves the same purpose for them.
     fn update_revocation_timer(&mut self, cx: &Cx<'_>, id: &MemberId) {
         let state = MemberState::of(self.durable_state.current_assignment(id));
         let member = self

@@ -1,4 +1,5 @@
-//! A multiset. A group uses it to count how many members use each topic, pattern or protocol, so that it need not scan its members.
+//! A multiset. A group uses it to count how many members use each topic, pattern or protocol, so
+//! that it need not scan its members.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;

@@ -13,7 +13,8 @@ use super::request::{AskId, Response};
 pub type Cx<'a> = crate::core::Cx<'a, GroupConfig>;
 
 impl Cx<'_> {
-    /// The timeouts and intervals of a consumer group. The group's own settings override the broker's.
+    /// The timeouts and intervals of a consumer group. The group's own settings override the
+    /// broker's.
     pub fn timing(&self, group: &GroupId) -> Timing {
         let own = self.image.group_overrides(group.as_str());
         self.settings.consumer.timing(own)
@@ -22,23 +23,28 @@ impl Cx<'_> {
 
 /// The records, responses and log messages that result from one event.
 ///
-/// The group has already applied the records to its in-memory state, except for offset records. The coordinator holds the responses
-/// back until these records, and all earlier records about the group's members, are committed.
+/// The group has already applied the records to its in-memory state, except for offset records. The
+/// coordinator holds the responses back until these records, and all earlier records about the
+/// group's members, are committed.
 #[derive(Debug, Default)]
 pub struct Effects {
     /// The records to append in one batch, in this order.
     pub records: Vec<Record>,
-    /// The responses to send, each with the id of the request that it answers. No request is answered twice.
+    /// The responses to send, each with the id of the request that it answers. No request is
+    /// answered twice.
     pub answers: Vec<(AskId, Response)>,
-    /// Messages for the node's log, such as the reason for a rebalance or for the removal of a member.
+    /// Messages for the node's log, such as the reason for a rebalance or for the removal of a
+    /// member.
     pub notes: Vec<String>,
 }
 
-/// Formats a client's reason for joining or leaving as the suffix of a log message. A long reason is truncated.
+/// Formats a client's reason for joining or leaving as the suffix of a log message. A long reason
+/// is truncated.
 #[derive(Clone, Copy, Debug)]
 pub struct Said<'a>(pub Option<&'a str>);
 
-/// A client's reason for joining or leaving is truncated to this many characters in log messages, as in Kafka's clients.
+/// A client's reason for joining or leaving is truncated to this many characters in log messages,
+/// as in Kafka's clients.
 const LOGGED_REASON_CHARS_MAX: usize = 255;
 
 impl fmt::Display for Said<'_> {

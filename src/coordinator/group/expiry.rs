@@ -1,4 +1,5 @@
-//! Decides which committed offsets expire (KIP-211), and builds the log message that reports them. Pure: it uses no I/O and no clock.
+//! Decides which committed offsets expire (KIP-211), and builds the log message that reports them.
+//! Pure: it uses no I/O and no clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -11,7 +12,8 @@ use super::names::GroupId;
 use super::offsets::Expiry;
 use super::record::OffsetValue;
 
-/// Expired offsets of many groups are reported in one log message. The message is written once its text reaches about this size.
+/// Expired offsets of many groups are reported in one log message. The message is written once its
+/// text reaches about this size.
 const EXPIRY_MESSAGE_TARGET_BYTES: usize = 4096;
 
 /// The time, settings and group state that determine whether an offset expires.
@@ -19,8 +21,8 @@ const EXPIRY_MESSAGE_TARGET_BYTES: usize = 4096;
 pub(super) struct OffsetExpiryContext {
     pub(super) now: WallMillis,
     pub(super) retention: Duration,
-    /// In a group with members, no offset expires for this long after a membership change. Otherwise a topic's offsets could expire while
-    /// its only subscriber restarts.
+    /// In a group with members, no offset expires for this long after a membership change.
+    /// Otherwise a topic's offsets could expire while its only subscriber restarts.
     pub(super) grace: Duration,
     /// The expiry rule for the group's protocol and state.
     pub(super) expiry: Expiry,
@@ -59,7 +61,8 @@ impl OffsetExpiryContext {
             Expiry::SinceCommit => (value.committed_at, ExpiryReason::NotRenewed),
             Expiry::SinceEmpty(stored) => {
                 let empty_since = stored.or(changed_at)?;
-                // The retention period starts when the group became empty or when the offset was committed, whichever is later.
+                // The retention period starts when the group became empty or when the offset was
+                // committed, whichever is later.
                 (empty_since.max(value.committed_at), ExpiryReason::Abandoned)
             }
         };
@@ -83,8 +86,8 @@ impl ExpiryReason {
     }
 }
 
-/// Collects the groups whose committed offsets have expired, until they are reported together in one log message. A separate message
-/// for each group would flood the node's log.
+/// Collects the groups whose committed offsets have expired, until they are reported together in
+/// one log message. A separate message for each group would flood the node's log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ExpiryLogBuffer {
     groups: BTreeMap<(ExpiryReason, BTreeSet<Arc<str>>), Vec<GroupId>>,
@@ -113,7 +116,8 @@ impl ExpiryLogBuffer {
         self.bytes >= EXPIRY_MESSAGE_TARGET_BYTES
     }
 
-    /// Returns the log message for the expiries added since the last call, or `None` if there are none.
+    /// Returns the log message for the expiries added since the last call, or `None` if there are
+    /// none.
     pub(super) fn take_message(&mut self) -> Option<String> {
         let mut text = String::new();
         for ((reason, topics), groups) in std::mem::take(self).groups {
@@ -121,7 +125,8 @@ impl ExpiryLogBuffer {
             let topics: Vec<_> = topics.into_iter().collect();
             let separator = if text.is_empty() { "" } else { "; " };
             let why = reason.text();
-            // The names come from clients, so they are escaped with `Debug`. Writing to a string cannot fail.
+            // The names come from clients, so they are escaped with `Debug`. Writing to a string
+            // cannot fail.
             let _ = write!(
                 text,
                 "{separator}groups {groups:?} in topics {topics:?}, because {why}"
@@ -140,8 +145,9 @@ mod tests {
         use Expiry::{Never, SinceCommit, SinceEmpty};
         use ExpiryReason::{Abandoned, NotRenewed, Requested, Unsubscribed};
         let at = WallMillis::from_millis;
-        // The time is 1000, the retention is 100, and the grace period is 10. Columns: expiry rule, has members, is subscribed, last
-        // change of the members, time of the commit, expiry time set by the client, expected verdict.
+        // The time is 1000, the retention is 100, and the grace period is 10. Columns: expiry rule,
+        // has members, is subscribed, last change of the members, time of the commit, expiry time
+        // set by the client, expected verdict.
         #[rustfmt::skip]
         let table = [
             (SinceEmpty(None), false, false, Some(901), 0, None, None),

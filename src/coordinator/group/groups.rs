@@ -1,8 +1,11 @@
-//! Holds all groups of one partition of `__consumer_offsets` with their offsets, and routes each request to its group.
+//! Holds all groups of one partition of `__consumer_offsets` with their offsets, and routes each
+//! request to its group.
 //!
-//! - At any time, a group is either a classic, a consumer or a share group. The first join or commit creates it. A classic or consumer
-//!   group with neither members nor offsets is deleted by the next expiry check.
-//! - Replaying the log rebuilds the groups as they were written, so a failover only restarts the members' sessions.
+//! - At any time, a group is either a classic, a consumer or a share group. The first join or
+//!   commit creates it. A classic or consumer group with neither members nor offsets is deleted by
+//!   the next expiry check.
+//! - Replaying the log rebuilds the groups as they were written, so a failover only restarts the
+//!   members' sessions.
 
 pub(crate) mod footprint;
 mod restored;
@@ -35,7 +38,8 @@ use crate::core::deadlines::Deadlines;
 use crate::share::Stored;
 use scan::BackgroundScan;
 
-/// The maximum number of offsets that one step of a group's deletion removes. A group with more offsets is deleted in several steps.
+/// The maximum number of offsets that one step of a group's deletion removes. A group with more
+/// offsets is deleted in several steps.
 const OFFSETS_PER_DELETION_STEP: usize = 4096;
 
 /// The part of a group's state that depends on its protocol.
@@ -59,7 +63,8 @@ impl GroupKind {
         }
     }
 
-    /// The topics that the members subscribe to, whose committed offsets must be kept. Empty for a share group, which commits no offsets.
+    /// The topics that the members subscribe to, whose committed offsets must be kept. Empty for a
+    /// share group, which commits no offsets.
     fn subscribed_topics(&self) -> Subscribed {
         match self {
             Self::Classic(group) => group.subscribed(),
@@ -114,21 +119,26 @@ impl GroupKind {
 struct Group {
     kind: GroupKind,
     offsets: Offsets,
-    /// Keeps an otherwise empty group until the next expiry check, as Kafka does. Set when the group's offsets are deleted, by an
-    /// operator or along with their topic. An operator can thus delete first the offsets and then the group without an error.
+    /// Keeps an otherwise empty group until the next expiry check, as Kafka does. Set when the
+    /// group's offsets are deleted, by an operator or along with their topic. An operator can thus
+    /// delete first the offsets and then the group without an error.
     is_kept_until_expiry_check: bool,
-    /// When the group's membership last changed. For an empty consumer group, this is when the last member left.
+    /// When the group's membership last changed. For an empty consumer group, this is when the last
+    /// member left.
     ///
-    /// The time comes from the group's last record about its members. It survives a reload, because compaction keeps the group's last
-    /// epoch record. If there is no such record, the time at which the coordinator loaded the group is used.
+    /// The time comes from the group's last record about its members. It survives a reload, because
+    /// compaction keeps the group's last epoch record. If there is no such record, the time at
+    /// which the coordinator loaded the group is used.
     members_changed_at: Option<WallMillis>,
-    /// The value of `Groups::metadata_changes` when this group was last notified of a change in the cluster metadata.
+    /// The value of `Groups::metadata_changes` when this group was last notified of a change in the
+    /// cluster metadata.
     metadata_changes: u64,
-    /// The group refuses requests such as joins, heartbeats and offset commits until this time. It is set during the deletion of a large
-    /// group, which takes several steps.
+    /// The group refuses requests such as joins, heartbeats and offset commits until this time. It
+    /// is set during the deletion of a large group, which takes several steps.
     closed_until: MonoMillis,
-    /// Set if an offset of a deleted or restored topic must be moved to another record key or removed, but an open transaction prevents
-    /// that. The coordinator tries again when a transaction with offsets in this group ends.
+    /// Set if an offset of a deleted or restored topic must be moved to another record key or
+    /// removed, but an open transaction prevents that. The coordinator tries again when a
+    /// transaction with offsets in this group ends.
     awaits_transaction: bool,
 }
 
@@ -145,7 +155,8 @@ impl Group {
         }
     }
 
-    /// Notifies the group if the cluster metadata has changed since the last call. `changes` is the number of metadata changes so far.
+    /// Notifies the group if the cluster metadata has changed since the last call. `changes` is the
+    /// number of metadata changes so far.
     fn notify_if_metadata_changed(&mut self, changes: u64) {
         if std::mem::replace(&mut self.metadata_changes, changes) == changes {
             return;
@@ -176,7 +187,8 @@ impl Group {
         }
     }
 
-    /// Whether the group can be dropped, because it has no state in memory or in the log. Never true for a share group.
+    /// Whether the group can be dropped, because it has no state in memory or in the log. Never
+    /// true for a share group.
     fn can_be_dropped(&self) -> bool {
         let is_unwritten = match &self.kind {
             GroupKind::Classic(group) => group.is_forgettable(),
@@ -186,8 +198,9 @@ impl Group {
         is_unwritten && self.offsets.is_empty() && !self.is_kept_until_expiry_check
     }
 
-    /// Writes tombstones for the group and all its offsets. That includes offsets that are still being replicated or belong to an open
-    /// transaction, because their records are already in the log.
+    /// Writes tombstones for the group and all its offsets. That includes offsets that are still
+    /// being replicated or belong to an open transaction, because their records are already in the
+    /// log.
     fn delete(&mut self, id: &GroupId, fx: &mut Effects) {
         write_offset_tombstones(id, self.offsets.all_keys(), fx);
         write_records(id, self.kind.tombstones(), fx);
@@ -215,7 +228,8 @@ fn write_offset_tombstones(
     write_records(group, facts.collect(), fx);
 }
 
-/// Returns the group id of a membership request, or of a request to commit, fetch or restore offsets. `None` for other requests.
+/// Returns the group id of a membership request, or of a request to commit, fetch or restore
+/// offsets. `None` for other requests.
 fn requested_group(request: &Request) -> Option<&GroupId> {
     match request {
         Request::Join(it) => Some(&it.group),
@@ -240,10 +254,12 @@ pub struct Groups {
     all: BTreeMap<GroupId, Group>,
     deadlines: Deadlines<GroupId>,
     scan: BackgroundScan,
-    /// The number of changes of the cluster metadata so far. Each group remembers the last number that it has seen, and catches up when
-    /// it is next used. The coordinator therefore need not visit every group on each change.
+    /// The number of changes of the cluster metadata so far. Each group remembers the last number
+    /// that it has seen, and catches up when it is next used. The coordinator therefore need not
+    /// visit every group on each change.
     metadata_changes: u64,
-    /// The groups whose size or state may have changed since the last call of `take_changed_group_ids`.
+    /// The groups whose size or state may have changed since the last call of
+    /// `take_changed_group_ids`.
     touched: BTreeSet<GroupId>,
     /// The groups in which each open transaction has offsets.
     transactions: BTreeMap<ProducerId, BTreeSet<GroupId>>,
@@ -272,8 +288,9 @@ impl Groups {
             .or_insert_with(|| Group::new(&id));
         match (fact, &mut group.kind) {
             (Fact::Offset(of, value), kind) => {
-                // A share group never commits offsets. So this offset was written by an older release, which did not know the share group
-                // and let another kind of group use the same id. Discard the share group.
+                // A share group never commits offsets. So this offset was written by an older
+                // release, which did not know the share group and let another kind of group use the
+                // same id. Discard the share group.
                 if value.is_some() && matches!(kind, GroupKind::Share(_)) {
                     *kind = GroupKind::empty_classic(&id);
                 }
@@ -310,16 +327,17 @@ impl Groups {
         }
     }
 
-    /// Records when the group's membership last changed. `at` is the timestamp of the log record that holds the change.
-    /// Called when that record is written or replayed.
+    /// Records when the group's membership last changed. `at` is the timestamp of the log record
+    /// that holds the change. Called when that record is written or replayed.
     pub(super) fn set_members_changed_at(&mut self, id: &GroupId, at: WallMillis) {
         if let Some(group) = self.all.get_mut(id) {
             group.members_changed_at = Some(at);
         }
     }
 
-    /// Applies an offset that `producer` has committed inside a transaction. Called when the offset's record is replayed, or has just been
-    /// committed in the log. The offset stays pending until the transaction's commit or abort marker is applied.
+    /// Applies an offset that `producer` has committed inside a transaction. Called when the
+    /// offset's record is replayed, or has just been committed in the log. The offset stays pending
+    /// until the transaction's commit or abort marker is applied.
     pub fn add_pending(&mut self, producer: ProducerId, record: Record) {
         let Record {
             group: id,
@@ -338,7 +356,8 @@ impl Groups {
         self.transactions.entry(producer).or_default().insert(id);
     }
 
-    /// Commits or aborts the producer's pending offsets, once the transaction's marker is replicated.
+    /// Commits or aborts the producer's pending offsets, once the transaction's marker is
+    /// replicated.
     pub fn end_transaction(&mut self, producer: ProducerId, is_commit: bool) {
         for id in self.transactions.remove(&producer).into_iter().flatten() {
             if let Some(group) = self.all.get_mut(&id) {
@@ -367,15 +386,17 @@ impl Groups {
                 outcomes.push((id.clone(), fx));
             }
         }
-        // If all members of a consumer group use the classic protocol, downgrade it to a classic group. The previous coordinator may have
-        // left such a group behind, because its migration policy forbade the downgrade.
+        // If all members of a consumer group use the classic protocol, downgrade it to a classic
+        // group. The previous coordinator may have left such a group behind, because its migration
+        // policy forbade the downgrade.
         for (id, fx) in &mut outcomes {
             self.downgrade_if_eligible(cx, id, fx);
         }
         self.track_outcomes(outcomes)
     }
 
-    /// Handles a request. For `List`, `Survey` and `SurveyGroups`, which concern several groups, the returned group id is empty.
+    /// Handles a request. For `List`, `Survey` and `SurveyGroups`, which concern several groups,
+    /// the returned group id is empty.
     pub fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request) -> Outcomes {
         let mut fx = Effects::default();
         if let Some(id) = requested_group(&request)
@@ -545,10 +566,11 @@ impl Groups {
         self.deadlines.next()
     }
 
-    /// Records a change of the cluster's metadata. `deleted` lists the topics that the change deleted. It has names rather than ids,
-    /// because committed offsets are keyed by topic name.
+    /// Records a change of the cluster's metadata. `deleted` lists the topics that the change
+    /// deleted. It has names rather than ids, because committed offsets are keyed by topic name.
     ///
-    /// This visits no group and returns no outcomes. [`Groups::sweep`] later moves or removes the affected offsets.
+    /// This visits no group and returns no outcomes. [`Groups::sweep`] later moves or removes the
+    /// affected offsets.
     pub fn metadata_changed(&mut self, image: &MetadataImage, deleted: &[Arc<str>]) -> Outcomes {
         self.metadata_changes += 1;
         let is_traceless = |name: &&Arc<str>| kept::last_deleted_topic_named(image, name).is_none();
@@ -595,7 +617,8 @@ impl Groups {
             .is_some_and(|group| group.offsets.has_in_flight_records())
     }
 
-    /// Tracks the offset records in `outcomes` as in flight until they are committed, and updates each group's deadline.
+    /// Tracks the offset records in `outcomes` as in flight until they are committed, and updates
+    /// each group's deadline.
     fn track_outcomes(&mut self, outcomes: Outcomes) -> Outcomes {
         self.track_outcomes_with(outcomes, false)
     }
@@ -652,9 +675,10 @@ impl Groups {
         {
             write_records(id, consumer.tombstones(), fx);
             group.kind = GroupKind::empty_classic(id);
-            // The empty consumer group has just been deleted. Write the record of an empty classic group in its place, in case the join
-            // never completes. Without a group record, the offsets' retention period would run from their commit, not from when the group
-            // became empty.
+            // The empty consumer group has just been deleted. Write the record of an empty classic
+            // group in its place, in case the join never completes. Without a group record, the
+            // offsets' retention period would run from their commit, not from when the group became
+            // empty.
             if !group.offsets.is_empty() {
                 let members = Vec::new();
                 let empty =
@@ -671,7 +695,8 @@ impl Groups {
                 fx.answer(ask, Response::Join(Err(error)));
             }
         }
-        // The joining classic member may have replaced the last member that used the consumer protocol (KIP-848).
+        // The joining classic member may have replaced the last member that used the consumer
+        // protocol (KIP-848).
         self.downgrade_if_eligible(cx, id, fx);
     }
 
@@ -735,8 +760,8 @@ impl Groups {
         heartbeat.group
     }
 
-    /// Returns the consumer group for a heartbeat. For a joining member, this creates the group or upgrades a classic group if
-    /// necessary.
+    /// Returns the consumer group for a heartbeat. For a joining member, this creates the group or
+    /// upgrades a classic group if necessary.
     fn consumer_group_for_heartbeat(
         &mut self,
         cx: &Cx<'_>,
@@ -762,8 +787,9 @@ impl Groups {
                 group.kind = share;
                 return Err(GroupError::NotOfKind("consumer"));
             }
-            // Upgrade the classic group. Its generation becomes the group epoch. This arm also matches a group that has lost its last
-            // member but has not reached the state `Empty` yet.
+            // Upgrade the classic group. Its generation becomes the group epoch. This arm also
+            // matches a group that has lost its last member but has not reached the state `Empty`
+            // yet.
             GroupKind::Classic(classic) if !classic.is_empty() => {
                 Box::new(ConsumerGroup::of_classic(cx, id.clone(), *classic, fx))
             }
@@ -779,7 +805,8 @@ impl Groups {
         }
     }
 
-    /// Returns the share group with this id, and creates it if the id is unused and `may_create` is set. Fails for another kind of group.
+    /// Returns the share group with this id, and creates it if the id is unused and `may_create` is
+    /// set. Fails for another kind of group.
     fn share_group_mut(
         &mut self,
         id: &GroupId,
@@ -814,9 +841,10 @@ impl Groups {
         let answer = self
             .share_group_mut(&group, false)
             .and_then(|share| share.store(image, of, state, fx));
-        // If a request to save progress is refused, write a record that changes nothing. The response waits for that record to be
-        // committed, so only the current coordinator can send the refusal. A deposed coordinator must not send it, because it makes
-        // the partition leader drop its record locks.
+        // If a request to save progress is refused, write a record that changes nothing. The
+        // response waits for that record to be committed, so only the current coordinator can send
+        // the refusal. A deposed coordinator must not send it, because it makes the partition
+        // leader drop its record locks.
         if is_save && answer.is_err() {
             if let Ok(share) = self.share_group_mut(&group, false)
                 && let Some(stored) = share.last_written_state(of)
@@ -833,7 +861,8 @@ impl Groups {
         answer
     }
 
-    /// Converts a consumer group to a classic group if only classic members remain and the settings allow it.
+    /// Converts a consumer group to a classic group if only classic members remain and the settings
+    /// allow it.
     fn downgrade_if_eligible(&mut self, cx: &Cx<'_>, id: &GroupId, fx: &mut Effects) {
         let Some(group) = self.all.get_mut(id) else {
             return;
@@ -874,8 +903,8 @@ impl Groups {
         let may_commit = match &mut group.kind {
             GroupKind::Share(_) => return Err(GroupError::NotOfKind("consumer")),
             _ if starts_added && !is_in_transaction => MayCommit::All,
-            // A producer from before KIP-447 sends no member id or generation, so there is nothing to check here. Only its producer epoch
-            // can fence it.
+            // A producer from before KIP-447 sends no member id or generation, so there is nothing
+            // to check here. Only its producer epoch can fence it.
             _ if is_in_transaction && commit.by.is_anonymous() => MayCommit::All,
             GroupKind::Classic(classic) if is_in_transaction => {
                 classic.check_generation(&commit.by)?;
@@ -900,8 +929,9 @@ impl Groups {
                 return Err(GroupError::OffsetMetadataTooLarge);
             }
             let topic = cx.image.topics().by_name(&new.of.topic).map(|t| t.id());
-            // The topic existed when the request handler checked it, but is deleted in the coordinator's metadata. Make the client
-            // retry, because the offset could belong either to the deleted topic or to a new topic with the same name.
+            // The topic existed when the request handler checked it, but is deleted in the
+            // coordinator's metadata. Make the client retry, because the offset could belong either
+            // to the deleted topic or to a new topic with the same name.
             if topic.is_none() && resolver.was_deleted(&new.of.topic) {
                 return Err(GroupError::NotAvailable);
             }
@@ -911,8 +941,9 @@ impl Groups {
                     "an added partition starts at offset 0",
                 ));
             }
-            // `starts_added` marks a commit that only sets the initial offset, 0, for a partition that was added to its topic. Skip it if a
-            // member may already have committed an offset.
+            // `starts_added` marks a commit that only sets the initial offset, 0, for a partition
+            // that was added to its topic. Skip it if a member may already have committed an
+            // offset.
             if starts_added && group.offsets.may_have_offset(&new.of) {
                 return Ok(());
             }
@@ -951,8 +982,9 @@ impl Groups {
             fetch.of.as_deref(),
             fetch.require_stable,
         );
-        // While a topic is being restored from a backup, make consumers retry. Consumers list the partitions whose offsets they want.
-        // A request for all offsets comes from an admin tool, and is answered at once.
+        // While a topic is being restored from a backup, make consumers retry. Consumers list the
+        // partitions whose offsets they want. A request for all offsets comes from an admin tool,
+        // and is answered at once.
         if fetch.of.is_some() {
             restored::defer_fetch_during_restore(image, &mut offsets, fetch.require_stable)?;
         }
@@ -995,8 +1027,9 @@ impl Groups {
         Ok(())
     }
 
-    /// Runs one step of deleting a large group: deletes `OFFSETS_PER_DELETION_STEP` offsets. Returns `None` if the group does not exist,
-    /// has members, or is small enough to delete in one step. [`Self::delete`] handles those cases.
+    /// Runs one step of deleting a large group: deletes `OFFSETS_PER_DELETION_STEP` offsets.
+    /// Returns `None` if the group does not exist, has members, or is small enough to delete in one
+    /// step. [`Self::delete`] handles those cases.
     pub(super) fn run_deletion_step(&mut self, cx: &Cx<'_>, id: &GroupId) -> Option<Outcomes> {
         let group = self.all.get_mut(id)?;
         if group.kind.has_members() || group.offsets.committed_count() <= OFFSETS_PER_DELETION_STEP
@@ -1009,8 +1042,8 @@ impl Groups {
             .committed_entries_after_key(None)
             .take(OFFSETS_PER_DELETION_STEP);
         write_offset_tombstones(id, part.map(|it| it.key()), &mut fx);
-        // Refuse joins, commits and fetches during the deletion. If these tombstones are not committed in time, the deletion is
-        // abandoned and the group reopens.
+        // Refuse joins, commits and fetches during the deletion. If these tombstones are not
+        // committed in time, the deletion is abandoned and the group reopens.
         group.closed_until = cx.now.saturating_add(cx.settings.commit_timeout);
         Some(self.track_outcomes(vec![(id.clone(), fx)]))
     }

@@ -1,12 +1,13 @@
 //! The offsets of one group.
 //!
-//! An offset is *in flight* from the time it is written until its record is committed in the log. A transactional offset is then
-//! *pending* until the transaction's marker is committed.
+//! An offset is *in flight* from the time it is written until its record is committed in the log. A
+//! transactional offset is then *pending* until the transaction's marker is committed.
 //!
 //! - Invariant C2: fetches return only offsets whose records are committed in the log.
-//! - Invariant C3: a pending offset takes effect only if its transaction commits. If two offsets for a partition both take effect, the
-//!   later record in the log wins, as it does in compaction.
-//! - An offset is removed with its group or its topic, by an operator, or when it expires (KIP-211).
+//! - Invariant C3: a pending offset takes effect only if its transaction commits. If two offsets
+//!   for a partition both take effect, the later record in the log wins, as it does in compaction.
+//! - An offset is removed with its group or its topic, by an operator, or when it expires
+//!   (KIP-211).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -20,19 +21,22 @@ use super::record::{Fact, OffsetValue};
 use super::request::{CommittedOffset, FetchedOffset, TopicPartition};
 use super::{heap, kept};
 
-/// When the retention period of a group's offsets starts (KIP-211). The offsets of subscribed topics never expire.
+/// When the retention period of a group's offsets starts (KIP-211). The offsets of subscribed
+/// topics never expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
     /// The offsets do not expire in the group's current state.
     Never,
     /// The period starts when the offset is committed.
     SinceCommit,
-    /// An offset's retention period starts when the group became empty or when the offset was committed, whichever is later.
-    /// The value is the time at which the group became empty. `None` stands for the timestamp of the group's last membership record.
+    /// An offset's retention period starts when the group became empty or when the offset was
+    /// committed, whichever is later. The value is the time at which the group became empty. `None`
+    /// stands for the timestamp of the group's last membership record.
     SinceEmpty(Option<WallMillis>),
 }
 
-/// An offset's record that the high watermark of the `__consumer_offsets` partition has not passed yet.
+/// An offset's record that the high watermark of the `__consumer_offsets` partition has not passed
+/// yet.
 #[derive(Clone, Debug)]
 pub(super) enum InFlightRecord {
     Plain(Option<OffsetValue>),
@@ -59,8 +63,8 @@ impl CommittedOffsetEntry<'_> {
         TopicIdHint::of(self.value)
     }
 
-    /// Whether both offsets are stored under the same topic name and have the same `TopicIdHint`. If so, they were committed for the same
-    /// topic, and one lookup of that topic serves both.
+    /// Whether both offsets are stored under the same topic name and have the same `TopicIdHint`.
+    /// If so, they were committed for the same topic, and one lookup of that topic serves both.
     pub(super) fn has_same_topic(&self, other: &Self) -> bool {
         Arc::ptr_eq(self.topic, other.topic) && self.topic_hint() == other.topic_hint()
     }
@@ -69,9 +73,11 @@ impl CommittedOffsetEntry<'_> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Offsets {
     committed: BTreeMap<Arc<str>, BTreeMap<i32, OffsetValue>>,
-    /// Each partition's offset records that are written but not committed in the log yet, in log order.
+    /// Each partition's offset records that are written but not committed in the log yet, in log
+    /// order.
     in_flight: BTreeMap<TopicPartition, VecDeque<InFlightRecord>>,
-    /// The offsets that were committed in still-open transactions, in log order. A value is `None` if a later commit has superseded it.
+    /// The offsets that were committed in still-open transactions, in log order. A value is `None`
+    /// if a later commit has superseded it.
     pending: BTreeMap<TopicPartition, Vec<(ProducerId, Option<OffsetValue>)>>,
     /// The number of values in `committed`. `heap_bytes` is their estimated memory use.
     count: usize,
@@ -96,7 +102,8 @@ impl Offsets {
         self.heap_bytes + topics + pending
     }
 
-    /// The latest commit time of any offset that was stored here, even if that offset has been deleted.
+    /// The latest commit time of any offset that was stored here, even if that offset has been
+    /// deleted.
     pub(super) fn last_commit_time(&self) -> Option<WallMillis> {
         self.last_commit
     }
@@ -130,8 +137,8 @@ impl Offsets {
         }
     }
 
-    /// The partitions that have an offset record that is not committed in the log yet (in flight), or an offset in an open transaction
-    /// (pending).
+    /// The partitions that have an offset record that is not committed in the log yet (in flight),
+    /// or an offset in an open transaction (pending).
     fn in_flight_or_pending_keys(&self) -> impl Iterator<Item = &TopicPartition> {
         self.in_flight.keys().chain(self.pending.keys())
     }
@@ -140,8 +147,9 @@ impl Offsets {
         self.in_flight.contains_key(of) || self.pending.contains_key(of)
     }
 
-    /// Looks at the offsets that transactions have written for `of` and that may still take effect, and returns which topic each belongs
-    /// to. The name in `of` does not settle that, because a topic can be deleted and its name reused.
+    /// Looks at the offsets that transactions have written for `of` and that may still take effect,
+    /// and returns which topic each belongs to. The name in `of` does not settle that, because a
+    /// topic can be deleted and its name reused.
     fn topics_of_open_transactions(&self, of: &TopicPartition) -> Vec<TopicIdHint> {
         let pending = self.pending.get(of).into_iter().flatten();
         let pending = pending.filter_map(|(_, value)| value.as_ref());
@@ -155,8 +163,8 @@ impl Offsets {
         origins
     }
 
-    /// The offset that the group will have for the partition once all records written so far are committed in the log. Offsets that are
-    /// still being written in a transaction are ignored.
+    /// The offset that the group will have for the partition once all records written so far are
+    /// committed in the log. Offsets that are still being written in a transaction are ignored.
     fn latest_written_value(&self, of: &TopicPartition) -> Option<&OffsetValue> {
         let records = self.in_flight.get(of).into_iter().flatten();
         let last = records.rev().find_map(|written| match written {
@@ -166,11 +174,12 @@ impl Offsets {
         last.unwrap_or_else(|| self.find(of))
     }
 
-    /// Returns the records that move the committed offset with the key `of` to its correct key, after its topic was deleted or restored: a
-    /// copy under the new key, and a tombstone for the old key. If the topic is permanently deleted, no copy is made.
+    /// Returns the records that move the committed offset with the key `of` to its correct key,
+    /// after its topic was deleted or restored: a copy under the new key, and a tombstone for the
+    /// old key. If the topic is permanently deleted, no copy is made.
     ///
-    /// The tombstone would also drop an open transaction's offset under the old key. If such an offset is still needed, the tombstone is
-    /// left out, and a later call returns it.
+    /// The tombstone would also drop an open transaction's offset under the old key. If such an
+    /// offset is still needed, the tombstone is left out, and a later call returns it.
     pub(super) fn records_to_move_offset(
         &self,
         resolver: TopicResolver<'_>,
@@ -201,8 +210,9 @@ impl Offsets {
         [rescue, copy, removal].into_iter().flatten().collect()
     }
 
-    /// Whether `of` has an open transaction, and also an offset that no longer belongs under that topic name, for example because the topic
-    /// was deleted. Such an offset must be moved or removed once the transaction has ended.
+    /// Whether `of` has an open transaction, and also an offset that no longer belongs under that
+    /// topic name, for example because the topic was deleted. Such an offset must be moved or
+    /// removed once the transaction has ended.
     pub(super) fn must_move_offset_after_txn_ends(
         &self,
         resolver: TopicResolver<'_>,
@@ -216,7 +226,8 @@ impl Offsets {
         !open.is_empty() && open.iter().chain(&stored).any(is_misplaced)
     }
 
-    /// Returns the record that copies the offset under `from` to the key `to`. Returns `None` in these cases:
+    /// Returns the record that copies the offset under `from` to the key `to`. Returns `None` in
+    /// these cases:
     ///
     /// - There is nothing to copy.
     /// - `to` already holds the same value.
@@ -245,10 +256,12 @@ impl Offsets {
         (!is_superseded).then(|| Fact::Offset(to.clone(), Some(value)))
     }
 
-    /// Called before the offset under the key `of` is overwritten. That offset may belong to another topic that used to have this name.
-    /// If it does, and is still needed, returns a record that copies it to that topic's `deleted_topic_placeholder`.
+    /// Called before the offset under the key `of` is overwritten. That offset may belong to
+    /// another topic that used to have this name. If it does, and is still needed, returns a record
+    /// that copies it to that topic's `deleted_topic_placeholder`.
     ///
-    /// Copying it to that topic's real name would not be safe, because two restored topics may have swapped names.
+    /// Copying it to that topic's real name would not be safe, because two restored topics may have
+    /// swapped names.
     fn record_to_preserve_offset(
         &self,
         resolver: TopicResolver<'_>,
@@ -262,7 +275,8 @@ impl Offsets {
         self.record_to_copy_offset(resolver, of, &TopicPartition { topic, ..*of })
     }
 
-    /// Stores an offset that is pending until its transaction ends. Called once the offset's record has been replicated.
+    /// Stores an offset that is pending until its transaction ends. Called once the offset's record
+    /// has been replicated.
     pub(super) fn set_pending_txn_offset(
         &mut self,
         of: TopicPartition,
@@ -274,8 +288,9 @@ impl Offsets {
         pending.push((producer, Some(value)));
     }
 
-    /// Applies the pending offsets of the producer's transaction if `is_commit` is true, and otherwise discards them. Call this once the
-    /// transaction's marker is itself committed in the log.
+    /// Applies the pending offsets of the producer's transaction if `is_commit` is true, and
+    /// otherwise discards them. Call this once the transaction's marker is itself committed in the
+    /// log.
     pub(super) fn end_transaction(&mut self, producer: ProducerId, is_commit: bool) {
         let mut counting = Vec::new();
         self.pending.retain(|of, pending| {
@@ -296,8 +311,9 @@ impl Offsets {
         }
     }
 
-    /// Applies an offset commit, or a tombstone if `value` is `None`, that was written outside a transaction and is committed in the log.
-    /// It supersedes any offsets that still-open transactions wrote earlier for the same partition.
+    /// Applies an offset commit, or a tombstone if `value` is `None`, that was written outside a
+    /// transaction and is committed in the log. It supersedes any offsets that still-open
+    /// transactions wrote earlier for the same partition.
     pub(super) fn apply_non_transactional_record(
         &mut self,
         of: &TopicPartition,
@@ -330,8 +346,9 @@ impl Offsets {
         }
     }
 
-    /// Returns the committed offsets that clients see for the partitions in `of`, or for all partitions if `of` is `None`.
-    /// With `require_stable`, a partition is marked as unstable if an open transaction has written an offset for it.
+    /// Returns the committed offsets that clients see for the partitions in `of`, or for all
+    /// partitions if `of` is `None`. With `require_stable`, a partition is marked as unstable if an
+    /// open transaction has written an offset for it.
     pub(super) fn fetch(
         &self,
         resolver: TopicResolver<'_>,
@@ -360,8 +377,9 @@ impl Offsets {
         }
     }
 
-    /// The committed offset that clients see for the partition. For a restored topic, this also searches the topic's former names,
-    /// because [`Self::records_to_move_offset`] may not have moved the offset yet.
+    /// The committed offset that clients see for the partition. For a restored topic, this also
+    /// searches the topic's former names, because [`Self::records_to_move_offset`] may not have
+    /// moved the offset yet.
     pub(super) fn visible_offset(
         &self,
         resolver: TopicResolver<'_>,
@@ -416,7 +434,8 @@ impl Offsets {
         self.committed.get(&of.topic)?.get(&of.partition)
     }
 
-    /// Iterates in key order over the committed offsets whose key is greater than `key`, or over all committed offsets if `key` is `None`.
+    /// Iterates in key order over the committed offsets whose key is greater than `key`, or over
+    /// all committed offsets if `key` is `None`.
     pub(super) fn committed_entries_after_key(
         &self,
         key: Option<&TopicPartition>,
@@ -435,8 +454,9 @@ impl Offsets {
         })
     }
 
-    /// The keys whose offsets are still being replicated (in flight) or are in an open transaction (pending). Returns only the keys from
-    /// `after` (exclusive) to `last` (inclusive), where `None` means unbounded.
+    /// The keys whose offsets are still being replicated (in flight) or are in an open transaction
+    /// (pending). Returns only the keys from `after` (exclusive) to `last` (inclusive), where
+    /// `None` means unbounded.
     pub(super) fn in_flight_or_pending_between(
         &self,
         after: Option<&TopicPartition>,
@@ -452,7 +472,8 @@ impl Offsets {
         keys.cloned().collect()
     }
 
-    /// The keys of all offsets, including offsets that are still being replicated or are in an open transaction.
+    /// The keys of all offsets, including offsets that are still being replicated or are in an open
+    /// transaction.
     pub(super) fn all_keys(&self) -> BTreeSet<TopicPartition> {
         let committed = self.committed_entries_after_key(None).map(|it| it.key());
         committed
@@ -460,13 +481,15 @@ impl Offsets {
             .collect()
     }
 
-    /// Whether the partition has an offset record, even one that is still being replicated or is in an open transaction.
+    /// Whether the partition has an offset record, even one that is still being replicated or is in
+    /// an open transaction.
     pub(super) fn contains_partition(&self, of: &TopicPartition) -> bool {
         self.find(of).is_some() || self.is_in_flight_or_pending(of)
     }
 
-    /// Whether the group may end up with an offset for this partition. It will have one if the latest written record sets an offset, even
-    /// if that record is still being replicated. It may also get one from an open transaction.
+    /// Whether the group may end up with an offset for this partition. It will have one if the
+    /// latest written record sets an offset, even if that record is still being replicated. It may
+    /// also get one from an open transaction.
     pub(super) fn may_have_offset(&self, of: &TopicPartition) -> bool {
         self.latest_written_value(of).is_some() || !self.topics_of_open_transactions(of).is_empty()
     }
@@ -477,7 +500,8 @@ impl Offsets {
     }
 }
 
-/// After a topic is deleted or restored, one partition can have offsets under several topic names. The offset with the highest rank wins:
+/// After a topic is deleted or restored, one partition can have offsets under several topic names.
+/// The offset with the highest rank wins:
 ///
 /// 1. A later commit beats an earlier commit.
 /// 2. A real topic name beats a deleted topic's placeholder name.

@@ -1,5 +1,5 @@
-//! Reads from a backup how far each group had consumed a topic: its committed offsets, or a share group's progress. Also defines the
-//! request that restores these positions (decision 0047).
+//! Reads from a backup how far each group had consumed a topic: its committed offsets, or a share
+//! group's progress. Also defines the request that restores these positions (decision 0047).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,11 +26,13 @@ pub enum Position {
     Shared(Progress),
 }
 
-/// One group's position in each partition of a topic. The positions are either all `Committed` or all `Shared`.
+/// One group's position in each partition of a topic. The positions are either all `Committed` or
+/// all `Shared`.
 pub type Positions = BTreeMap<PartitionIndex, Position>;
 
-/// A request to restore a group's positions from a backup. Partitions in which the group already has a position are skipped. The group
-/// may have members, and is created if necessary. The response lists the skipped partitions whose position differs from the backup's.
+/// A request to restore a group's positions from a backup. Partitions in which the group already
+/// has a position are skipped. The group may have members, and is created if necessary. The
+/// response lists the skipped partitions whose position differs from the backup's.
 #[derive(Clone, Debug)]
 pub struct RestorePositions {
     pub group: GroupId,
@@ -60,20 +62,21 @@ impl RestorePositions {
     }
 }
 
-/// Finds the groups' positions in one topic, by replaying one partition of `__consumer_offsets` as its coordinator would. Records
-/// about other topics are ignored.
+/// Finds the groups' positions in one topic, by replaying one partition of `__consumer_offsets` as
+/// its coordinator would. Records about other topics are ignored.
 #[derive(Debug)]
 pub struct Readers {
     topic: TopicId,
-    /// The topic names under which offsets for this topic may be stored. There can be several: after a deleted topic is restored, some of
-    /// its offset records keep an earlier name in their keys for a while.
+    /// The topic names under which offsets for this topic may be stored. There can be several:
+    /// after a deleted topic is restored, some of its offset records keep an earlier name in their
+    /// keys for a while.
     names: Vec<Arc<str>>,
     groups: Groups,
 }
 
 impl Readers {
-    /// Prepares to find the groups' positions in `topic` by replaying a partition of `__consumer_offsets`. `name` is the topic's name as of
-    /// the end of that partition's log.
+    /// Prepares to find the groups' positions in `topic` by replaying a partition of
+    /// `__consumer_offsets`. `name` is the topic's name as of the end of that partition's log.
     pub fn of(topic: TopicId, name: &str) -> Self {
         Self {
             topic,
@@ -107,8 +110,9 @@ impl Readers {
         })
     }
 
-    /// Returns each group's positions in the topic (committed offsets, or a share group's progress), according to the batches replayed so
-    /// far. Offsets in transactions that are still open are ignored.
+    /// Returns each group's positions in the topic (committed offsets, or a share group's
+    /// progress), according to the batches replayed so far. Offsets in transactions that are still
+    /// open are ignored.
     pub fn positions(&self, partition_count: usize) -> BTreeMap<GroupId, Positions> {
         self.groups
             .positions_in(self.topic, &self.names, partition_count)
@@ -121,8 +125,9 @@ impl Readers {
                     .as_ref()
                     .is_some_and(|it| it.topic == Some(self.topic));
                 if is_of_topic && !self.names.contains(&of.topic) {
-                    // Insert the name after the topic's current name, and before the placeholder name that was used while the topic was
-                    // deleted. If two offsets have the same commit time, the one whose name comes first in `names` wins, and an offset
+                    // Insert the name after the topic's current name, and before the placeholder
+                    // name that was used while the topic was deleted. If two offsets have the same
+                    // commit time, the one whose name comes first in `names` wins, and an offset
                     // under the placeholder is the oldest.
                     self.names.insert(1, of.topic.clone());
                 }
@@ -131,8 +136,8 @@ impl Readers {
             Fact::Share(ShareFact::Partition(of, _) | ShareFact::Supplement(of, _)) => {
                 of.0 == self.topic
             }
-            // Only the groups that use this topic matter here. Replay any other share group's record as a tombstone, so that the group
-            // is not kept in memory.
+            // Only the groups that use this topic matter here. Replay any other share group's
+            // record as a tombstone, so that the group is not kept in memory.
             Fact::Share(ShareFact::Group(value)) => {
                 value.take_if(|it| !it.topics.contains_key(&self.topic));
                 true

@@ -1,6 +1,8 @@
-//! The records that the group coordinator writes, and from which the next coordinator rebuilds the groups.
+//! The records that the group coordinator writes, and from which the next coordinator rebuilds the
+//! groups.
 //!
-//! Each record holds one *fact*, which is the new value of one part of a group's state. A value of `None` is a tombstone.
+//! Each record holds one *fact*, which is the new value of one part of a group's state. A value of
+//! `None` is a tombstone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,10 +51,11 @@ pub enum Fact {
 }
 
 impl Record {
-    /// Whether this is anything other than an offset record. Despite the function's name, that includes a share group's progress.
+    /// Whether this is anything other than an offset record. Despite the function's name, that
+    /// includes a share group's progress.
     ///
-    /// Unlike offset records, these records take effect in memory before they are committed in the log. The group's responses must
-    /// therefore wait for that commit.
+    /// Unlike offset records, these records take effect in memory before they are committed in the
+    /// log. The group's responses must therefore wait for that commit.
     pub fn is_about_members(&self) -> bool {
         !matches!(self.fact, Fact::Offset(..))
     }
@@ -76,7 +79,8 @@ pub struct OffsetValue {
     pub committed_at: WallMillis,
     /// When the offset expires, if the client gave a retention time.
     pub expires_at: Option<WallMillis>,
-    /// The topic's id, which tells the topic apart from a later topic with the same name. `None` if the id is not known.
+    /// The topic's id, which tells the topic apart from a later topic with the same name. `None` if
+    /// the id is not known.
     pub topic: Option<TopicId>,
 }
 
@@ -129,7 +133,8 @@ impl ClassicMemberValue {
 pub struct ConsumerEpochValue {
     /// The group's epoch.
     pub epoch: i32,
-    /// A hash of the subscribed topics' metadata (KIP-1101). It is 0 if it was not computed or none of the topics exists.
+    /// A hash of the subscribed topics' metadata (KIP-1101). It is 0 if it was not computed or none
+    /// of the topics exists.
     pub metadata_hash: i64,
 }
 
@@ -211,8 +216,8 @@ pub struct ConsumerCurrentValue {
     pub assigned: Partitions,
     /// The partitions that the member must revoke but still owns.
     pub revoking: Partitions,
-    /// For each partition in `assigned` and `revoking`, the member epoch in which the partition was assigned (KIP-1251). Empty if the
-    /// log record was written without these epochs.
+    /// For each partition in `assigned` and `revoking`, the member epoch in which the partition was
+    /// assigned (KIP-1251). Empty if the log record was written without these epochs.
     pub assigned_since: BTreeMap<TopicId, BTreeMap<ottla_metadata::PartitionIndex, i32>>,
 }
 

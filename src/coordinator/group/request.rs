@@ -1,6 +1,7 @@
 //! The requests and responses of the group coordinator.
 //!
-//! These types are independent of the protocol's versions. The broker's handlers fill in the fields that an old version lacks.
+//! These types are independent of the protocol's versions. The broker's handlers fill in the fields
+//! that an old version lacks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,9 +23,11 @@ pub use crate::core::{AskId, TopicPartition};
 use crate::share::Stored;
 use ottla_metadata::{PartitionIndex, TopicId};
 
-/// The estimated fixed overhead of a log record, in bytes. Size estimates add the lengths of the record's strings to it.
+/// The estimated fixed overhead of a log record, in bytes. Size estimates add the lengths of the
+/// record's strings to it.
 pub(super) const RECORD_OVERHEAD_BYTES: usize = 96;
-/// The estimated fixed overhead of one list entry in a record, such as a member or a topic. Strings are counted separately.
+/// The estimated fixed overhead of one list entry in a record, such as a member or a topic. Strings
+/// are counted separately.
 pub(super) const ENTRY_OVERHEAD_BYTES: usize = 32;
 
 /// Partitions by topic.
@@ -57,9 +60,11 @@ pub enum Request {
     DescribeConsumer(GroupId),
     /// Lists the groups that pass the filter.
     List(ListFilter),
-    /// Returns all groups with their committed offsets in one response. The metrics use [`Request::SurveyGroups`] instead.
+    /// Returns all groups with their committed offsets in one response. The metrics use
+    /// [`Request::SurveyGroups`] instead.
     Survey(Survey),
-    /// Writes the commit or abort marker of a transaction that may have offsets in this partition of `__consumer_offsets`.
+    /// Writes the commit or abort marker of a transaction that may have offsets in this partition
+    /// of `__consumer_offsets`.
     EndTransaction(MarkerAppend),
     /// A member of a share group joins, stays or leaves.
     ShareHeartbeat(ShareHeartbeat),
@@ -73,7 +78,8 @@ pub enum Request {
     DeleteShareOffsets(DeleteShareOffsets),
     /// A partition's leader loads or saves a share group's progress in that partition.
     StoreShare(StoreShare),
-    /// Stores a group's committed offsets or share progress for a topic that is being restored from a backup.
+    /// Stores a group's committed offsets or share progress for a topic that is being restored from
+    /// a backup.
     RestorePositions(RestorePositions),
     /// Counts the groups, and selects the groups for which lag metrics are reported.
     TakeCensus(TakeCensus),
@@ -81,7 +87,8 @@ pub enum Request {
     SurveyGroups(SurveyGroups),
 }
 
-/// A response of the group coordinator. Each variant answers the `Request` variant with the same name.
+/// A response of the group coordinator. Each variant answers the `Request` variant with the same
+/// name.
 #[derive(Clone, Debug)]
 pub enum Response {
     /// The response to [`Request::Join`].
@@ -94,11 +101,13 @@ pub enum Response {
     Leave(Result<Vec<Result<(), GroupError>>, GroupError>),
     /// The response to [`Request::ConsumerHeartbeat`].
     ConsumerHeartbeat(Result<ConsumerHeard, GroupError>),
-    /// The response to [`Request::CommitOffsets`], with a result for each partition, in the order of the request.
+    /// The response to [`Request::CommitOffsets`], with a result for each partition, in the order
+    /// of the request.
     CommitOffsets(Result<Vec<Result<(), GroupError>>, GroupError>),
     /// The response to [`Request::FetchOffsets`].
     FetchOffsets(Result<FetchedOffsets, GroupError>),
-    /// The response to [`Request::DeleteOffsets`], with a result for each partition, in the order of the request.
+    /// The response to [`Request::DeleteOffsets`], with a result for each partition, in the order
+    /// of the request.
     DeleteOffsets(Result<Vec<Result<(), GroupError>>, GroupError>),
     /// The response to [`Request::DeleteGroup`].
     DeleteGroup(Result<(), GroupError>),
@@ -188,7 +197,8 @@ impl_refused!(
     SurveyGroups
 );
 
-/// A protocol that a classic member supports, with the member's metadata for it. For consumers, a protocol is an assignor.
+/// A protocol that a classic member supports, with the member's metadata for it. For consumers, a
+/// protocol is an assignor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Protocol {
     /// The protocol's name, such as `range`.
@@ -213,9 +223,11 @@ pub struct Join {
     pub group: GroupId,
     /// The member id. Empty if the client has none yet.
     pub member: MemberId,
-    /// The member id to assign if `member` is empty. It is the instance id (or else the client id) followed by a UUID.
+    /// The member id to assign if `member` is empty. It is the instance id (or else the client id)
+    /// followed by a UUID.
     pub new_member: MemberId,
-    /// Whether a new dynamic member is first only told its member id, and must then join again with that id (KIP-394).
+    /// Whether a new dynamic member is first only told its member id, and must then join again with
+    /// that id (KIP-394).
     pub must_know_id: bool,
     /// Whether the client understands `skip_assignment` in the response (from version 9).
     pub knows_skipped_assignment: bool,
@@ -225,7 +237,8 @@ pub struct Join {
     pub client: Client,
     /// `session.timeout.ms`. The member is removed if it sends no heartbeat for this long.
     pub session_timeout: Duration,
-    /// How long a rebalance waits for the member to rejoin. In version 0, this is the session timeout.
+    /// How long a rebalance waits for the member to rejoin. In version 0, this is the session
+    /// timeout.
     pub rebalance_timeout: Duration,
     /// The protocol type, such as `consumer` or `connect`.
     pub protocol_type: Arc<str>,
@@ -244,7 +257,8 @@ pub struct Joined {
     pub protocol_type: Arc<str>,
     /// The protocol that was chosen.
     pub protocol: Arc<str>,
-    /// The member that computes the group's assignment. Empty in a consumer group, where the coordinator computes it.
+    /// The member that computes the group's assignment. Empty in a consumer group, where the
+    /// coordinator computes it.
     pub leader: MemberId,
     /// Whether the leader should skip computing an assignment (KIP-814).
     pub skip_assignment: bool,
@@ -338,14 +352,17 @@ pub struct Leaving {
     pub reason: Option<String>,
 }
 
-/// A `ConsumerGroupHeartbeat` request. A client may omit a field that has not changed since its last heartbeat. The field is then `None`.
+/// A `ConsumerGroupHeartbeat` request. A client may omit a field that has not changed since its
+/// last heartbeat. The field is then `None`.
 #[derive(Clone, Debug)]
 pub struct ConsumerHeartbeat {
     /// The group's id.
     pub group: GroupId,
-    /// The member id. If a client joins with request version 0 and sends no id, the broker's request handler generates the id.
+    /// The member id. If a client joins with request version 0 and sends no id, the broker's
+    /// request handler generates the id.
     pub member: MemberId,
-    /// The member's epoch, or 0 to join, -1 to leave, and -2 for a static member to leave temporarily.
+    /// The member's epoch, or 0 to join, -1 to leave, and -2 for a static member to leave
+    /// temporarily.
     pub epoch: i32,
     /// `group.instance.id`, if the member is static.
     pub instance: Option<InstanceId>,
@@ -355,7 +372,8 @@ pub struct ConsumerHeartbeat {
     pub rebalance_timeout: Option<Duration>,
     /// The topics that the member subscribes to by name.
     pub topics: Option<BTreeSet<Arc<str>>>,
-    /// The regular expression (RE2) that the member subscribes to. An empty string removes the pattern.
+    /// The regular expression (RE2) that the member subscribes to. An empty string removes the
+    /// pattern.
     pub topics_regex: Option<Arc<str>>,
     /// The server-side assignor that the member asks for.
     pub assignor: Option<Arc<str>>,
@@ -413,21 +431,24 @@ pub struct NewOffset {
     pub metadata: Arc<str>,
 }
 
-/// An `OffsetCommit` or `TxnOffsetCommit` request, from a member or from a client outside the group.
+/// An `OffsetCommit` or `TxnOffsetCommit` request, from a member or from a client outside the
+/// group.
 #[derive(Clone, Debug)]
 pub struct CommitOffsets {
     /// The group's id.
     pub group: GroupId,
-    /// The sender. An admin tool, or a consumer with a manual assignment, sends an empty member id and the generation -1.
+    /// The sender. An admin tool, or a consumer with a manual assignment, sends an empty member id
+    /// and the generation -1.
     pub by: Identity,
-    /// Whether the request's version supports the error `GROUP_ID_NOT_FOUND`, as `OffsetCommit` does from version 9. Such a version also
-    /// supports member epochs.
+    /// Whether the request's version supports the error `GROUP_ID_NOT_FOUND`, as `OffsetCommit`
+    /// does from version 9. Such a version also supports member epochs.
     pub knows_unknown_group: bool,
     /// How long to keep the offsets, if the client specifies that (versions 2 to 4).
     pub retention: Option<Duration>,
     /// The offsets, one for each partition.
     pub offsets: Vec<NewOffset>,
-    /// The transaction that the offsets belong to, if any. The offsets take effect only if the transaction commits.
+    /// The transaction that the offsets belong to, if any. The offsets take effect only if the
+    /// transaction commits.
     pub transaction: Option<InTransaction>,
 }
 
@@ -436,9 +457,11 @@ pub struct CommitOffsets {
 pub struct InTransaction {
     /// The transaction's producer id.
     pub producer: ProducerId,
-    /// The producer epoch from the request. It is validated when the offsets are appended to the log.
+    /// The producer epoch from the request. It is validated when the offsets are appended to the
+    /// log.
     pub epoch: ProducerEpoch,
-    /// Says whether the transaction coordinator has confirmed that this partition of `__consumer_offsets` is part of the transaction.
+    /// Says whether the transaction coordinator has confirmed that this partition of
+    /// `__consumer_offsets` is part of the transaction.
     pub context: TxnContext,
 }
 
@@ -451,15 +474,17 @@ pub struct FetchOffsets {
     pub by: Option<Identity>,
     /// The partitions to fetch. `None` means all partitions.
     pub of: Option<Vec<TopicPartition>>,
-    /// The request's `RequireStable` flag (KIP-447). If set, the fetch waits for offset commits that are still being written, and
-    /// reports a partition as unstable if an open transaction has an offset for it.
+    /// The request's `RequireStable` flag (KIP-447). If set, the fetch waits for offset commits
+    /// that are still being written, and reports a partition as unstable if an open transaction has
+    /// an offset for it.
     pub require_stable: bool,
 }
 
 /// A successful `OffsetFetch` response for one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FetchedOffsets {
-    /// The offsets in the order of the request. If the request is for all offsets, they are sorted by topic and partition.
+    /// The offsets in the order of the request. If the request is for all offsets, they are sorted
+    /// by topic and partition.
     pub offsets: Vec<FetchedOffset>,
 }
 
@@ -470,8 +495,9 @@ pub struct FetchedOffset {
     pub of: TopicPartition,
     /// The committed offset, or `None` if there is none.
     pub committed: Option<CommittedOffset>,
-    /// Whether the client must retry, because an open transaction has an offset for the partition or the topic is being restored from a
-    /// backup. Always false unless the request set `require_stable`.
+    /// Whether the client must retry, because an open transaction has an offset for the partition
+    /// or the topic is being restored from a backup. Always false unless the request set
+    /// `require_stable`.
     pub is_unstable: bool,
 }
 
@@ -498,7 +524,8 @@ pub struct DeleteOffsets {
 /// The description of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Described {
-    /// Kafka's name for the state, such as `Stable`, `PreparingRebalance`, `CompletingRebalance` or `Empty`.
+    /// Kafka's name for the state, such as `Stable`, `PreparingRebalance`, `CompletingRebalance` or
+    /// `Empty`.
     pub state: &'static str,
     /// The protocol type, such as `consumer`. Empty for a group that only stores offsets.
     pub protocol_type: Arc<str>,
@@ -607,10 +634,12 @@ impl Request {
         }
     }
 
-    /// Whether the coordinator treats the request as a write. It refuses writes while too many of its records are uncommitted.
+    /// Whether the coordinator treats the request as a write. It refuses writes while too many of
+    /// its records are uncommitted.
     ///
-    /// A heartbeat is treated as a write only if it joins the group. Other heartbeats can write records too, but refusing them would make
-    /// the members' sessions expire. The number of members limits how many records they write.
+    /// A heartbeat is treated as a write only if it joins the group. Other heartbeats can write
+    /// records too, but refusing them would make the members' sessions expire. The number of
+    /// members limits how many records they write.
     pub fn writes(&self) -> bool {
         match self {
             Self::ConsumerHeartbeat(heartbeat) => heartbeat.epoch == 0,
@@ -639,7 +668,8 @@ impl Request {
         }
     }
 
-    /// A rough estimate of the size that the request's data would have in the log. Requests that carry no such data count as 0.
+    /// A rough estimate of the size that the request's data would have in the log. Requests that
+    /// carry no such data count as 0.
     pub fn bytes(&self) -> usize {
         let of = |group: &GroupId, of: &TopicPartition| {
             RECORD_OVERHEAD_BYTES + group.as_str().len() + of.topic.len()
@@ -682,8 +712,9 @@ impl Protocol {
         ENTRY_OVERHEAD_BYTES + self.name.len() + self.metadata.len()
     }
 
-    /// The size of the largest of a member's protocols. This bounds the size of the member's subscription in a classic group's record,
-    /// which stores only the one protocol that the group has chosen.
+    /// The size of the largest of a member's protocols. This bounds the size of the member's
+    /// subscription in a classic group's record, which stores only the one protocol that the group
+    /// has chosen.
     pub(super) fn size_of_largest(protocols: &[Self]) -> usize {
         protocols.iter().map(Self::bytes).max().unwrap_or(0)
     }
@@ -726,7 +757,8 @@ impl ConsumerHeartbeat {
     }
 }
 
-/// Links a request type to the type of its successful response, so that callers need not match on `Response`.
+/// Links a request type to the type of its successful response, so that callers need not match on
+/// `Response`.
 pub trait Question {
     /// The type of a successful response.
     type Answer;

@@ -1,22 +1,28 @@
-//! The state machine for one partition of `__consumer_offsets`. It passes events to the groups, collects their records into batches,
-//! and holds their responses until those batches are committed.
+//! The state machine for one partition of `__consumer_offsets`. It passes events to the groups,
+//! collects their records into batches, and holds their responses until those batches are
+//! committed.
 //!
-//! A response waits for the records that its own event produced, and for all earlier records about the group's members. So no member acts
-//! on a generation that a failover could undo, and no acknowledged offset commit can be lost (invariant C2).
+//! A response waits for the records that its own event produced, and for all earlier records about
+//! the group's members. So no member acts on a generation that a failover could undo, and no
+//! acknowledged offset commit can be lost (invariant C2).
 //!
 //! Batches:
 //!
-//! - The records of all events between two flushes share a batch, up to a size limit. Batches are appended in the order of their ids.
-//! - If the log definitely refuses such a batch, the in-memory state no longer matches the log, so the shard is discarded and reloaded.
-//!   A batch with an unknown outcome needs no rollback: either it is in this leader's log, or this broker is no longer the leader.
-//! - Each transactional offset commit and each marker has its own batch, because the log checks whether the producer is fenced. Nothing
-//!   depends on such a batch before it is committed, so its refusal fails only its own request.
+//! - The records of all events between two flushes share a batch, up to a size limit. Batches are
+//!   appended in the order of their ids.
+//! - If the log definitely refuses such a batch, the in-memory state no longer matches the log, so
+//!   the shard is discarded and reloaded. A batch with an unknown outcome needs no rollback: either
+//!   it is in this leader's log, or this broker is no longer the leader.
+//! - Each transactional offset commit and each marker has its own batch, because the log checks
+//!   whether the producer is fenced. Nothing depends on such a batch before it is committed, so its
+//!   refusal fails only its own request.
 //!
-//! A background scan of all groups expires offsets, and moves the offsets of deleted or restored topics to new keys. A tick continues the
-//! scan only after the previous step's records are committed, so that uncommitted records cannot pile up.
+//! A background scan of all groups expires offsets, and moves the offsets of deleted or restored
+//! topics to new keys. A tick continues the scan only after the previous step's records are
+//! committed, so that uncommitted records cannot pile up.
 //!
-//! In a read-only cluster, nobody can join. A standby also removes all members, because a mirror cannot store the offsets of a group that
-//! has any.
+//! In a read-only cluster, nobody can join. A standby also removes all members, because a mirror
+//! cannot store the offsets of a group that has any.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,8 +57,9 @@ pub enum Action {
     Note(GroupId, String),
 }
 
-/// The record count at which a batch is closed. A batch can exceed this limit and `BATCH_BYTES_MAX`, because the records of one change to
-/// a group (one `Effects` value) stay together.
+/// The record count at which a batch is closed. A batch can exceed this limit and
+/// `BATCH_BYTES_MAX`, because the records of one change to a group (one `Effects` value) stay
+/// together.
 const BATCH_RECORDS_MAX: usize = 1000;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The limit on uncommitted records. Once it is reached, requests that write get a retriable error.
@@ -72,8 +79,9 @@ enum UncommittedChanges {
 #[derive(Clone, Debug)]
 enum CommitWaiter {
     Answer(Response),
-    /// A request whose handling is postponed until the earlier batches are committed. This is either an `OffsetFetch` with
-    /// `require_stable`, or the deletion of a large group, which takes several steps.
+    /// A request whose handling is postponed until the earlier batches are committed. This is
+    /// either an `OffsetFetch` with `require_stable`, or the deletion of a large group, which takes
+    /// several steps.
     DeferredRequest(Request),
 }
 
@@ -87,11 +95,11 @@ pub struct Shard {
     /// The transaction that the records in `open_batch` belong to, if any.
     open_batch_transaction: Option<InTransaction>,
     uncommitted: Uncommitted<UncommittedChanges, (AskId, CommitWaiter)>,
-    /// For each group, the last uncommitted batch that has one of the group's non-offset records. The group's responses wait until
-    /// this batch is committed.
+    /// For each group, the last uncommitted batch that has one of the group's non-offset records.
+    /// The group's responses wait until this batch is committed.
     last_member_batch: BTreeMap<GroupId, BatchId>,
-    /// The last uncommitted batch written by the background scan of the groups' offsets. Ticks do not continue the scan until this batch
-    /// is committed.
+    /// The last uncommitted batch written by the background scan of the groups' offsets. Ticks do
+    /// not continue the scan until this batch is committed.
     last_scan_batch: Option<BatchId>,
 }
 
@@ -120,8 +128,9 @@ impl Shard {
         self.groups.replay(record);
     }
 
-    /// Like `replay`, but also takes the record's timestamp. It shows when a consumer group became empty, which is when the retention
-    /// period of the group's offsets begins. With plain `replay`, that period begins again when the shard starts.
+    /// Like `replay`, but also takes the record's timestamp. It shows when a consumer group became
+    /// empty, which is when the retention period of the group's offsets begins. With plain
+    /// `replay`, that period begins again when the shard starts.
     pub(crate) fn replay_with_timestamp(&mut self, record: Record, at: WallMillis) {
         let changed = record.is_about_members().then(|| record.group.clone());
         self.groups.replay(record);
@@ -130,8 +139,8 @@ impl Shard {
         }
     }
 
-    /// Returns a log message about expired offsets, if one is ready. Set `is_last_call` to get the message even if it would otherwise
-    /// be held back to collect more expiries.
+    /// Returns a log message about expired offsets, if one is ready. Set `is_last_call` to get the
+    /// message even if it would otherwise be held back to collect more expiries.
     pub(crate) fn take_expiry_log_message(&mut self, is_last_call: bool) -> Option<String> {
         self.groups.take_expiry_log_message(is_last_call)
     }
@@ -154,7 +163,8 @@ impl Shard {
         self.flush(actions);
     }
 
-    /// Handles one event. Any records that result are normally buffered until [`Shard::flush`], so that several events share a batch.
+    /// Handles one event. Any records that result are normally buffered until [`Shard::flush`], so
+    /// that several events share a batch.
     pub fn handle(&mut self, cx: &Cx<'_>, event: Event, actions: &mut Vec<Action>) {
         match event {
             Event::Ask(ask, request) => self.handle_request(cx, ask, request, actions),
@@ -170,7 +180,8 @@ impl Shard {
         }
     }
 
-    /// Turns the records collected since the last flush into one batch, and adds the action that appends it.
+    /// Turns the records collected since the last flush into one batch, and adds the action that
+    /// appends it.
     pub fn flush(&mut self, actions: &mut Vec<Action>) {
         if self.open_batch.is_empty() {
             return;
@@ -200,7 +211,8 @@ impl Shard {
         both.into_iter().flatten().min()
     }
 
-    /// Calls `sweep` to run one bounded step of the background scan of the groups' offsets, and queues the resulting records.
+    /// Calls `sweep` to run one bounded step of the background scan of the groups' offsets, and
+    /// queues the resulting records.
     fn run_background_scan_step(
         &mut self,
         cx: &Cx<'_>,
@@ -231,8 +243,8 @@ impl Shard {
             let refused = request.refused(GroupError::NotAvailable);
             return actions.push(Action::Answer(ask, refused));
         }
-        // Refuse an oversized request before it changes any state. If the log refused its batch afterwards, all groups of this shard would
-        // have to be reloaded to undo the change.
+        // Refuse an oversized request before it changes any state. If the log refused its batch
+        // afterwards, all groups of this shard would have to be reloaded to undo the change.
         if request.bytes() > cx.settings.event_bytes_max {
             let refused = request.refused(GroupError::TooLarge);
             return actions.push(Action::Answer(ask, refused));
@@ -358,8 +370,9 @@ impl Shard {
             }
         }
         self.last_scan_batch.take_if(|last| *last <= reached.last);
-        // An open transaction can keep the background scan from cleaning up a deleted topic's offsets. The end of that transaction
-        // then requests another scan. Such a transaction may have ended just above, so start the requested scan now.
+        // An open transaction can keep the background scan from cleaning up a deleted topic's
+        // offsets. The end of that transaction then requests another scan. Such a transaction may
+        // have ended just above, so start the requested scan now.
         if self.last_scan_batch.is_none() && self.groups.wants_pass() {
             self.run_background_scan_step(cx, Groups::sweep_briefly, actions);
         }
@@ -368,8 +381,9 @@ impl Shard {
         for (ask, waiter) in reached.waiters {
             match waiter {
                 CommitWaiter::Answer(response) => actions.push(Action::Answer(ask, response)),
-                // Bypass `handle_request`. It would make an `OffsetFetch` with `require_stable` wait again, this time for the commits that
-                // arrived during the first wait. In a busy group, the request would never be answered.
+                // Bypass `handle_request`. It would make an `OffsetFetch` with `require_stable`
+                // wait again, this time for the commits that arrived during the first wait. In a
+                // busy group, the request would never be answered.
                 CommitWaiter::DeferredRequest(request) => {
                     self.dispatch_to_groups(cx, ask, request, actions);
                 }
@@ -377,8 +391,9 @@ impl Shard {
         }
     }
 
-    /// Carries out the effects of an event on each group. Records are added to the batch that is being built. A response is sent at once,
-    /// unless it must wait until the records that it depends on are committed.
+    /// Carries out the effects of an event on each group. Records are added to the batch that is
+    /// being built. A response is sent at once, unless it must wait until the records that it
+    /// depends on are committed.
     fn carry_out_effects(&mut self, cx: &Cx<'_>, outcomes: Outcomes, actions: &mut Vec<Action>) {
         for (group, fx) in outcomes {
             let Effects {
@@ -432,8 +447,9 @@ impl Shard {
         self.uncommitted.wait(id, until, (ask, waiter));
     }
 
-    /// The id of the batch that holds the newest uncommitted records. This may be `open_batch`, which is still collecting records.
-    /// If all records are committed, returns the id that the next batch will get.
+    /// The id of the batch that holds the newest uncommitted records. This may be `open_batch`,
+    /// which is still collecting records. If all records are committed, returns the id that the
+    /// next batch will get.
     fn newest_batch_id(&self) -> BatchId {
         let last = self
             .uncommitted

@@ -1,7 +1,9 @@
-//! A share group at its coordinator: its members, their assignment, and its progress in each partition (decision 0041).
+//! A share group at its coordinator: its members, their assignment, and its progress in each
+//! partition (decision 0041).
 //!
-//! By default every member gets all partitions of its topics, so a stuck or dead member cannot block a partition for the others.
-//! A new assignment takes effect with a member's next heartbeat, and nothing is revoked first.
+//! By default every member gets all partitions of its topics, so a stuck or dead member cannot
+//! block a partition for the others. A new assignment takes effect with a member's next heartbeat,
+//! and nothing is revoked first.
 
 mod assignor;
 mod members;
@@ -39,12 +41,15 @@ pub(super) struct ShareGroup {
     partitions: BTreeMap<SharePartition, SnapshotWithDelta>,
     /// How many members subscribe to each topic.
     subscribed: Counts<Arc<str>>,
-    /// The target assignment. It is unused if every member gets all partitions of its topics, which is the default.
+    /// The target assignment. It is unused if every member gets all partitions of its topics, which
+    /// is the default.
     target_assignment: TargetAssignment,
-    /// Whether the next heartbeat must look for newly created topics. Set initially and after a change of the cluster metadata.
+    /// Whether the next heartbeat must look for newly created topics. Set initially and after a
+    /// change of the cluster metadata.
     are_topics_stale: bool,
     sessions: Deadlines<MemberId>,
-    /// The estimated memory use of the members' subscriptions and assignments. `replay` updates this total for each member record.
+    /// The estimated memory use of the members' subscriptions and assignments. `replay` updates
+    /// this total for each member record.
     member_bytes: usize,
     span_count: usize,
 }
@@ -191,7 +196,8 @@ impl ShareGroup {
         heap::MEMBER_BYTES * self.members.len() + self.member_bytes
     }
 
-    /// Returns the number of partitions for which the group has stored state, and the estimated memory use of that state.
+    /// Returns the number of partitions for which the group has stored state, and the estimated
+    /// memory use of that state.
     pub(super) fn stored_partitions_size(&self) -> (usize, usize) {
         let count = self.partitions.len();
         let entry_bytes = heap::OFFSET_BYTES + size_of::<SnapshotWithDelta>();

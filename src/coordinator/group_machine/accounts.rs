@@ -1,7 +1,9 @@
-//! Charges the memory of one shard's groups to clients, so that the broker can limit the state that each client creates (decision 0053).
+//! Charges the memory of one shard's groups to clients, so that the broker can limit the state that
+//! each client creates (decision 0053).
 //!
-//! A group and its members are charged separately. The group itself is charged to the first client that uses it on this coordinator.
-//! Its members are all charged to one client: the first that uses the group while it has members.
+//! A group and its members are charged separately. The group itself is charged to the first client
+//! that uses it on this coordinator. Its members are all charged to one client: the first that uses
+//! the group while it has members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,7 +46,8 @@ impl RecentSizes {
     fn note(&mut self, footprint: &GroupSizeAndState, has_loaded: bool) {
         let previous = self.current;
         self.current = footprint.member_count + footprint.pending_count;
-        // A coordinator that loads an empty group may not know its size. It assumes one member for each committed offset.
+        // A coordinator that loads an empty group may not know its size. It assumes one member for
+        // each committed offset.
         let guess = if has_loaded {
             0
         } else {
@@ -62,7 +65,8 @@ impl RecentSizes {
 #[derive(Debug)]
 struct MemberMemoryAccount {
     hold: Hold,
-    /// The client that is charged for the members' memory. `None` until `charge_if_unowned` sets it.
+    /// The client that is charged for the members' memory. `None` until `charge_if_unowned` sets
+    /// it.
     holder: Option<Holder>,
 }
 
@@ -79,10 +83,12 @@ impl MemoryAccounts {
         self.has_loaded = true;
     }
 
-    /// Checks the memory limits before a request creates a group or a member. `growth` estimates the memory for each.
+    /// Checks the memory limits before a request creates a group or a member. `growth` estimates
+    /// the memory for each.
     ///
-    /// A new group is charged to `caller`. A new member is charged to the same client as the group's other members, or to `caller` if there
-    /// is no such client. A group may always regain its recent size.
+    /// A new group is charged to `caller`. A new member is charged to the same client as the
+    /// group's other members, or to `caller` if there is no such client. A group may always regain
+    /// its recent size.
     pub(super) fn check_limits(
         &self,
         id: &GroupId,
@@ -110,7 +116,8 @@ impl MemoryAccounts {
         Ok(())
     }
 
-    /// Updates the memory that is charged for the group and its members. `footprint` is `None` if the group no longer exists.
+    /// Updates the memory that is charged for the group and its members. `footprint` is `None` if
+    /// the group no longer exists.
     pub(super) fn update_memory_use_of_group(
         &mut self,
         id: &GroupId,
@@ -145,7 +152,8 @@ impl MemoryAccounts {
         });
     }
 
-    /// Charges the group and its members to the caller, unless they are already charged to a client.
+    /// Charges the group and its members to the caller, unless they are already charged to a
+    /// client.
     pub(super) fn charge_if_unowned(&mut self, id: &GroupId, caller: &Caller) {
         let Some(account) = self.all.get_mut(id) else {
             return;

@@ -1,4 +1,5 @@
-//! Encodes and decodes the records of `__consumer_offsets`. The formats are identical to Kafka's, except for those of share groups.
+//! Encodes and decodes the records of `__consumer_offsets`. The formats are identical to Kafka's,
+//! except for those of share groups.
 
 mod share;
 
@@ -221,7 +222,8 @@ fn encode_current_assignment(value: &ConsumerCurrentValue) -> Result<Bytes, Enco
     })
 }
 
-/// Decodes a record. Returns `None` for a record type that this release does not use, such as one from a newer release.
+/// Decodes a record. Returns `None` for a record type that this release does not use, such as one
+/// from a newer release.
 fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError> {
     let (group, fact) = match Key::decode(key)? {
         Key::OffsetCommit(key) => {
@@ -305,7 +307,8 @@ fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Record>, CodecError
                 ),
             )
         }
-        // Ignore this record. It is Kafka's copy of the subscribed topics' metadata, which this coordinator reads from the metadata image.
+        // Ignore this record. It is Kafka's copy of the subscribed topics' metadata, which this
+        // coordinator reads from the metadata image.
         Key::ConsumerGroupPartitionMetadata(_) => return Ok(None),
         Key::Unknown(key) => return share::decode(key, value),
     };
@@ -372,8 +375,8 @@ fn to_classic_value(value: &GroupMetadataValue<'_>) -> ClassicValue {
 }
 
 fn to_consumer_member_value(value: &ConsumerGroupMemberMetadataValue<'_>) -> ConsumerMemberValue {
-    // If the record has no `classic_member_metadata`, the field decodes as a default value with no protocols instead of as `None`.
-    // Treat that value as `None`.
+    // If the record has no `classic_member_metadata`, the field decodes as a default value with no
+    // protocols instead of as `None`. Treat that value as `None`.
     let classic = value
         .classic_member_metadata
         .as_ref()

@@ -1,17 +1,21 @@
-//! Spreads a burst of responses over time, such as the responses to a large group's members at the end of a rebalance.
+//! Spreads a burst of responses over time, such as the responses to a large group's members at the
+//! end of a rebalance.
 //!
-//! Each member sends its next request as soon as it gets a response. If all members did so at once, they would delay other clients on
-//! the threads that serve requests. The responses are therefore sent in chunks, with a pause after each chunk.
+//! Each member sends its next request as soon as it gets a response. If all members did so at once,
+//! they would delay other clients on the threads that serve requests. The responses are therefore
+//! sent in chunks, with a pause after each chunk.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use ottla_storage::time::MonoMillis;
 
-/// A burst of responses is sent in chunks of this many, with a pause between chunks. A burst that fits in one chunk is never delayed.
+/// A burst of responses is sent in chunks of this many, with a pause between chunks. A burst that
+/// fits in one chunk is never delayed.
 const RESPONSES_PER_CHUNK: usize = 25;
-/// A burst of responses is sent in chunks, with this pause between them. Each member sends another request as soon as it has its
-/// response, and the pause gives the broker time to serve those requests.
+/// A burst of responses is sent in chunks, with this pause between them. Each member sends another
+/// request as soon as it has its response, and the pause gives the broker time to serve those
+/// requests.
 const PAUSE_BETWEEN_CHUNKS: Duration = Duration::from_millis(4);
 
 /// The queue of delayed responses.
@@ -31,8 +35,9 @@ impl<T> Default for ResponseRateLimiter<T> {
 }
 
 impl<T> ResponseRateLimiter<T> {
-    /// Queues the responses in `together` if there are more than `RESPONSES_PER_CHUNK`. Returns the responses to send now: `together`
-    /// unless it was queued, and the next chunk from the queue if one is due.
+    /// Queues the responses in `together` if there are more than `RESPONSES_PER_CHUNK`. Returns the
+    /// responses to send now: `together` unless it was queued, and the next chunk from the queue if
+    /// one is due.
     pub(super) fn pace(&mut self, now: MonoMillis, mut together: Vec<T>) -> Vec<T> {
         if together.len() > RESPONSES_PER_CHUNK {
             self.waiting.extend(together.drain(..));

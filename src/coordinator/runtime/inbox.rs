@@ -1,8 +1,10 @@
 //! The inbox through which requests and notifications reach the coordinator's thread.
 //!
-//! - The number of requests is limited, and further requests are refused immediately. Notifications need no limit: each one either
-//!   reports the end of work that the thread started, or is merged with an earlier notification of its kind.
-//! - Sending never blocks on a full inbox, because a partition's writer sends notifications while it holds the partition's lock.
+//! - The number of requests is limited, and further requests are refused immediately. Notifications
+//!   need no limit: each one either reports the end of work that the thread started, or is merged
+//!   with an earlier notification of its kind.
+//! - Sending never blocks on a full inbox, because a partition's writer sends notifications while
+//!   it holds the partition's lock.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
@@ -18,7 +20,8 @@ use super::{Job, Machine};
 use crate::caller::Caller;
 use crate::core::{BatchId, Unserved};
 
-/// The maximum number of requests that may wait for the coordinator's thread. Further requests are refused.
+/// The maximum number of requests that may wait for the coordinator's thread. Further requests are
+/// refused.
 const QUEUED_REQUESTS_MAX: usize = 10_000;
 
 /// The channel for the response to a request.
@@ -44,7 +47,8 @@ impl<M: Machine> QueuedRequest<M> {
 #[derive(Debug)]
 pub(super) struct AppendResult {
     pub(super) partition: PartitionIndex,
-    /// A token that shows whether the shard that wrote the batch is still loaded. If it is not, this result is ignored.
+    /// A token that shows whether the shard that wrote the batch is still loaded. If it is not,
+    /// this result is ignored.
     pub(super) life: Weak<()>,
     pub(super) batch: BatchId,
     /// The offset after the batch's last record, or the reason why the append failed.
@@ -55,10 +59,12 @@ pub(super) struct AppendResult {
 #[derive(Debug)]
 pub(super) struct MetadataUpdate<M: Machine> {
     pub(super) image: Arc<MetadataImage>,
-    /// The names of newly deleted topics. The list can also contain placeholder names. A deleted topic's committed offsets are stored
-    /// under such a name while the topic can still be restored, and the name is listed here when the topic is restored or purged.
+    /// The names of newly deleted topics. The list can also contain placeholder names. A deleted
+    /// topic's committed offsets are stored under such a name while the topic can still be
+    /// restored, and the name is listed here when the topic is restored or purged.
     pub(super) deleted: Vec<Arc<str>>,
-    /// Whether the shards must be notified of this update, for example because topics were created, deleted or expanded.
+    /// Whether the shards must be notified of this update, for example because topics were created,
+    /// deleted or expanded.
     pub(super) concerns_shards: bool,
     pub(super) settings: M::Settings,
 }
@@ -69,12 +75,13 @@ pub(super) struct Inputs<M: Machine> {
     pub(super) requests: VecDeque<QueuedRequest<M>>,
     pub(super) append_results: Vec<AppendResult>,
     pub(super) finished_jobs: Vec<Job<M>>,
-    /// The partitions that the thread must look at again, for example because the local replica has changed or a load is unfinished.
+    /// The partitions that the thread must look at again, for example because the local replica has
+    /// changed or a load is unfinished.
     pub(super) changed: BTreeSet<PartitionIndex>,
     pub(super) metadata_update: Option<MetadataUpdate<M>>,
     pub(super) is_stopping: bool,
-    /// How many requests the coordinator's thread has taken from the inbox but not handled yet, according to its last report. They still
-    /// count towards `QUEUED_REQUESTS_MAX`.
+    /// How many requests the coordinator's thread has taken from the inbox but not handled yet,
+    /// according to its last report. They still count towards `QUEUED_REQUESTS_MAX`.
     taken_count: usize,
 }
 
@@ -94,7 +101,8 @@ impl<M: Machine> Inputs<M> {
 pub(super) struct Inbox<M: Machine> {
     inputs: Mutex<Inputs<M>>,
     wakeup: Condvar,
-    /// The channel on which the shards send out work that must run outside the coordinator's thread.
+    /// The channel on which the shards send out work that must run outside the coordinator's
+    /// thread.
     pub(super) jobs: mpsc::UnboundedSender<Job<M>>,
 }
 
@@ -136,8 +144,8 @@ impl<M: Machine> Inbox<M> {
     }
 
     pub(super) fn push_finished_job(&self, job: Job<M>) {
-        // Drop the job if the thread is stopping. A job holds an `Arc` of the inbox, so a job that stayed in the inbox would form a
-        // reference cycle and leak.
+        // Drop the job if the thread is stopping. A job holds an `Arc` of the inbox, so a job that
+        // stayed in the inbox would form a reference cycle and leak.
         self.post(|inputs| {
             inputs
                 .finished_jobs
@@ -171,8 +179,8 @@ impl<M: Machine> Inbox<M> {
         !self.inputs.lock().is_empty()
     }
 
-    /// Takes the contents of the inbox, waiting up to `wait` while it is empty. `taken_count` is the number of requests that the thread
-    /// has taken earlier and not handled yet.
+    /// Takes the contents of the inbox, waiting up to `wait` while it is empty. `taken_count` is
+    /// the number of requests that the thread has taken earlier and not handled yet.
     pub(super) fn receive(&self, wait: Duration, taken_count: usize) -> Inputs<M> {
         let mut inputs = self.inputs.lock();
         inputs.taken_count = taken_count;

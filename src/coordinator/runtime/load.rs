@@ -6,7 +6,8 @@ use ottla_storage::{LogView, Offset, ReadError, ReadLimits};
 use super::Machine;
 use crate::batch::UnreadableError;
 
-/// How many bytes of a log the coordinator's thread replays before it turns to other work. At least one batch is read, whatever its size.
+/// How many bytes of a log the coordinator's thread replays before it turns to other work. At least
+/// one batch is read, whatever its size.
 const REPLAY_CHUNK_BYTES: u64 = 1 << 17;
 
 /// Why a log cannot be loaded.
@@ -65,7 +66,8 @@ impl ReplayCursor {
             let at = self.next;
             let batch = match BatchView::parse(rest) {
                 Ok(batch) => batch,
-                // The read was cut off inside this batch. The next read starts at the beginning of the batch.
+                // The read was cut off inside this batch. The next read starts at the beginning of
+                // the batch.
                 Err(error) if error.is_truncation() && rest.len() < bytes.len() => break,
                 Err(source) => return Err(LoadError::Batch { at, source }),
             };

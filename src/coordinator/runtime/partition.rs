@@ -1,10 +1,13 @@
-//! Drives a *shard*, the coordinator's state machine for one partition: loads it from the log, passes it events, and appends its batches.
+//! Drives a *shard*, the coordinator's state machine for one partition: loads it from the log,
+//! passes it events, and appends its batches.
 //!
-//! - A shard is valid for one leader epoch. Before it serves requests, it replays the records that the log had at the election, and waits
-//!   until they are committed. A later leader therefore cannot contradict its responses. Only list requests do not wait for that commit.
-//! - Batches are appended one at a time and in order. If an append fails permanently, the shard is unloaded, because later batches may
-//!   depend on the failed batch.
-//! - The shard stays loaded if the log merely refuses the producer of a transactional batch, because no other batch depends on that one.
+//! - A shard is valid for one leader epoch. Before it serves requests, it replays the records that
+//!   the log had at the election, and waits until they are committed. A later leader therefore
+//!   cannot contradict its responses. Only list requests do not wait for that commit.
+//! - Batches are appended one at a time and in order. If an append fails permanently, the shard is
+//!   unloaded, because later batches may depend on the failed batch.
+//! - The shard stays loaded if the log merely refuses the producer of a transactional batch,
+//!   because no other batch depends on that one.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
@@ -34,19 +37,23 @@ use super::{Encoded, Job, Machine, Output};
 use crate::core::{AskId, BatchId, Cx, Event, Unserved};
 use crate::may_serve;
 
-/// The delay before retrying to load a log, if the load failed for a reason other than a damaged log (for example, too many open files).
+/// The delay before retrying to load a log, if the load failed for a reason other than a damaged
+/// log (for example, too many open files).
 const LOAD_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The delay before retrying an append that failed with a transient error, such as a full disk.
 const APPEND_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How long a batch may wait for the local replica to append it.
 const APPEND_TIMEOUT: Duration = Duration::from_mins(1);
-/// A shard (one partition's coordinator state) counts as large if its log end offset is at least this. A large shard is dropped on a
-/// separate thread, so that freeing its memory does not stall the coordinator's thread.
+/// A shard (one partition's coordinator state) counts as large if its log end offset is at least
+/// this. A large shard is dropped on a separate thread, so that freeing its memory does not stall
+/// the coordinator's thread.
 const LARGE_SHARD_RECORDS_MIN: u64 = 2000;
-/// When the map of unanswered requests (`ActiveShard::pending_requests`) is empty, it is shrunk to this capacity.
+/// When the map of unanswered requests (`ActiveShard::pending_requests`) is empty, it is shrunk to
+/// this capacity.
 const EMPTY_REQUEST_MAP_CAPACITY: usize = 256;
 
-/// One partition of the coordinator's internal topic, with its local replica and, if this broker leads it, its state machine (shard).
+/// One partition of the coordinator's internal topic, with its local replica and, if this broker
+/// leads it, its state machine (shard).
 #[derive(Debug)]
 pub(super) struct Partition<M: Machine> {
     index: PartitionIndex,
@@ -57,10 +64,11 @@ pub(super) struct Partition<M: Machine> {
     waker: Waker,
     state: State<M>,
     replay_cursor: ReplayCursor,
-    /// The last known log end offset. It serves as an estimate of the shard's size: a large shard is freed on a separate thread.
+    /// The last known log end offset. It serves as an estimate of the shard's size: a large shard
+    /// is freed on a separate thread.
     log_end: Offset,
-    /// Adds a problem to the node's list when loading or writing this partition fails. The problem stays listed until this broker serves
-    /// the partition again or stops leading it.
+    /// Adds a problem to the node's list when loading or writing this partition fails. The problem
+    /// stays listed until this broker serves the partition again or stops leading it.
     reporter: Reporter,
     holdings: Arc<Holdings>,
 }
@@ -69,17 +77,20 @@ pub(super) struct Partition<M: Machine> {
 enum State<M: Machine> {
     /// No shard is loaded, usually because another broker is the coordinator.
     Unloaded,
-    /// The replica has been asked to open its log. Contains the time at which to repeat that request.
+    /// The replica has been asked to open its log. Contains the time at which to repeat that
+    /// request.
     Opening(MonoMillis),
-    /// The log is being replayed. The replay stops at the end offset that the log had when loading began. If `M::FOLLOWS_LOG` is set, it
-    /// stops at the current high watermark instead.
+    /// The log is being replayed. The replay stops at the end offset that the log had when loading
+    /// began. If `M::FOLLOWS_LOG` is set, it stops at the current high watermark instead.
     Loading(LeaderEpoch, Arc<LogView>, Box<M>),
-    /// The log has been replayed. The shard starts serving once the high watermark reaches this offset.
+    /// The log has been replayed. The shard starts serving once the high watermark reaches this
+    /// offset.
     AwaitingCommit(LeaderEpoch, Offset, Box<M>),
     Serving(Box<ActiveShard<M>>),
     /// The log is damaged. It is loaded again as soon as it has been repaired.
     Damaged(LeaderEpoch),
-    /// A load or a write has failed in this leader epoch. Contains the time at which to load the log again.
+    /// A load or a write has failed in this leader epoch. Contains the time at which to load the
+    /// log again.
     Broken(LeaderEpoch, MonoMillis),
 }
 
@@ -87,11 +98,13 @@ enum State<M: Machine> {
 struct ActiveShard<M: Machine> {
     epoch: LeaderEpoch,
     shard: M,
-    /// A liveness token. Appends and jobs hold weak references to the token, to detect that their shard has been unloaded.
+    /// A liveness token. Appends and jobs hold weak references to the token, to detect that their
+    /// shard has been unloaded.
     life: Arc<()>,
     pending_requests: HashMap<AskId, ResponseSender<M>>,
     next_ask: u64,
-    /// The batches whose append is not confirmed yet, in order. The first may already have been submitted to the replica.
+    /// The batches whose append is not confirmed yet, in order. The first may already have been
+    /// submitted to the replica.
     unappended_batches: VecDeque<Encoded>,
     append_state: AppendState,
 }
@@ -110,7 +123,8 @@ enum AppendState {
     RetryAt(MonoMillis),
 }
 
-/// Wakes the coordinator's thread when the replica's state changes, or when the replica's append queue has room again.
+/// Wakes the coordinator's thread when the replica's state changes, or when the replica's append
+/// queue has room again.
 #[derive(Debug)]
 struct ReplicaWatcher<M: Machine> {
     index: PartitionIndex,
@@ -176,7 +190,8 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// Whether `replica` is the same object (by pointer) as the replica that this partition was created with.
+    /// Whether `replica` is the same object (by pointer) as the replica that this partition was
+    /// created with.
     pub(super) fn uses_replica(&self, replica: &Arc<Replica>) -> bool {
         Arc::ptr_eq(&self.replica, replica)
     }
@@ -251,7 +266,8 @@ impl<M: Machine> Partition<M> {
             Err(RequestError::Prepare(PrepareError::Producer(error))) => {
                 Event::Refused(appended.batch, error)
             }
-            // After a transient error, keep the shard and retry the batch later. Requests that wait too long are timed out by the shard.
+            // After a transient error, keep the shard and retry the batch later. Requests that wait
+            // too long are timed out by the shard.
             Err(error) if is_transient_error(&error) => {
                 serving.append_state =
                     AppendState::RetryAt(cx.now.saturating_add(APPEND_RETRY_DELAY));
@@ -264,8 +280,9 @@ impl<M: Machine> Partition<M> {
         serving.shard.handle(cx, event);
     }
 
-    /// Does the work that requests are waiting for: passes the high watermark to the shard, sends responses and appends batches.
-    /// Returns the time at which [`Self::do_background_work`] is next due.
+    /// Does the work that requests are waiting for: passes the high watermark to the shard, sends
+    /// responses and appends batches. Returns the time at which [`Self::do_background_work`] is
+    /// next due.
     pub(super) fn do_work_for_waiting_requests(
         &mut self,
         cx: &Cx<'_, M::Settings>,
@@ -279,15 +296,16 @@ impl<M: Machine> Partition<M> {
                 self.flush_shard(cx);
                 return self.next_deadline();
             }
-            // The leadership has changed. Unload now, or the outdated shard would keep answering until the background work runs.
+            // The leadership has changed. Unload now, or the outdated shard would keep answering
+            // until the background work runs.
             (State::Serving(_), _) => self.unload(Unserved::NotCoordinator),
             _ => {}
         }
         Some(cx.now)
     }
 
-    /// Reacts to leadership changes, replays a chunk of the log, handles due timers and appends batches. Returns the time at which the
-    /// next call is due.
+    /// Reacts to leadership changes, replays a chunk of the log, handles due timers and appends
+    /// batches. Returns the time at which the next call is due.
     pub(super) fn do_background_work(&mut self, cx: &Cx<'_, M::Settings>) -> Option<MonoMillis> {
         self.react_to_replica_state(cx);
         if let State::Serving(serving) = &mut self.state {
@@ -322,8 +340,8 @@ impl<M: Machine> Partition<M> {
         self.unload(Unserved::NotCoordinator);
     }
 
-    /// Brings the shard up to date if this node leads the partition. If the replica's log is closed, asks the replica to open it.
-    /// In any other state, unloads the shard.
+    /// Brings the shard up to date if this node leads the partition. If the replica's log is
+    /// closed, asks the replica to open it. In any other state, unloads the shard.
     fn react_to_replica_state(&mut self, cx: &Cx<'_, M::Settings>) {
         let view = self.replica.view_owned();
         match &*view {
@@ -359,8 +377,8 @@ impl<M: Machine> Partition<M> {
             State::Serving(serving) => serving.epoch == epoch,
         };
         let high_watermark = led.high_watermark();
-        // Reload the shard if records that it has already replayed were truncated. That can happen without a new leader epoch, when
-        // the mirroring between two clusters is reversed.
+        // Reload the shard if records that it has already replayed were truncated. That can happen
+        // without a new leader epoch, when the mirroring between two clusters is reversed.
         let was_cut = M::FOLLOWS_LOG && high_watermark < self.replay_cursor.next_offset();
         if !is_of_epoch || was_cut {
             self.unload(Unserved::NotCoordinator);
@@ -390,7 +408,8 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// Replays the next chunk of the log if necessary. Returns `false` if more remains to be replayed, or if this replay fails.
+    /// Replays the next chunk of the log if necessary. Returns `false` if more remains to be
+    /// replayed, or if this replay fails.
     fn replay_next_chunk(&mut self, now: MonoMillis, led: &Led) -> bool {
         let epoch = led.state.leader_epoch;
         let committed = led.high_watermark();
@@ -424,7 +443,8 @@ impl<M: Machine> Partition<M> {
                     "this partition of the internal topic is damaged, so it has no coordinator until it is repaired",
                     &error,
                 );
-                // Look at the partition again at once. The load used an older view of the log, so the damage may already be repaired.
+                // Look at the partition again at once. The load used an older view of the log, so
+                // the damage may already be repaired.
                 self.inbox.mark_partition_changed(self.index);
             }
             Err(error) => {
@@ -439,8 +459,9 @@ impl<M: Machine> Partition<M> {
         false
     }
 
-    /// Whether the log is known to be damaged, which would explain why the coordinator failed to load it. Checks both the view of the log
-    /// that the load was reading, and the current view in `led`.
+    /// Whether the log is known to be damaged, which would explain why the coordinator failed to
+    /// load it. Checks both the view of the log that the load was reading, and the current view in
+    /// `led`.
     fn has_known_damage(&self, led: &Led) -> bool {
         let read_damaged_view =
             matches!(&self.state, State::Loading(_, log, _) if is_log_damaged(log));
@@ -453,8 +474,9 @@ impl<M: Machine> Partition<M> {
         let is_large = self.log_end >= Offset::ZERO.saturating_add(LARGE_SHARD_RECORDS_MIN);
         match state {
             State::Serving(mut serving) => {
-                // A large shard is dropped later, on another thread. Invalidate the weak references to `life` now, so that the results of
-                // the shard's pending appends and jobs are ignored.
+                // A large shard is dropped later, on another thread. Invalidate the weak references
+                // to `life` now, so that the results of the shard's pending appends and jobs are
+                // ignored.
                 serving.life = Arc::default();
                 drop_shard(is_large, move || serving.shut_down_shard(why));
             }
@@ -465,8 +487,8 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// Makes the shard (this partition's state machine) encode its pending records. Then sends the shard's responses, queues its
-    /// batches for appending, and submits its background jobs.
+    /// Makes the shard (this partition's state machine) encode its pending records. Then sends the
+    /// shard's responses, queues its batches for appending, and submits its background jobs.
     fn flush_shard(&mut self, cx: &Cx<'_, M::Settings>) {
         let State::Serving(serving) = &mut self.state else {
             return;
@@ -485,8 +507,8 @@ impl<M: Machine> Partition<M> {
                 }
                 Output::Append(batch) => serving.unappended_batches.push_back(batch),
                 Output::Work(work) => {
-                    // Sending fails if the node is stopping. The error can be ignored, because the next coordinator requests the work
-                    // again.
+                    // Sending fails if the node is stopping. The error can be ignored, because the
+                    // next coordinator requests the work again.
                     let _ = self.inbox.jobs.send(Job {
                         work,
                         coordinator_epoch: serving.epoch,
@@ -533,7 +555,8 @@ impl<M: Machine> Partition<M> {
         }
     }
 
-    /// Discards the shard after a failed write and schedules a reload, because the shard's in-memory state no longer matches the log.
+    /// Discards the shard after a failed write and schedules a reload, because the shard's
+    /// in-memory state no longer matches the log.
     fn unload_after_write_failure(
         &mut self,
         now: MonoMillis,
@@ -591,8 +614,9 @@ impl<M: Machine> ActiveShard<M> {
     }
 }
 
-/// Runs `end`, a closure that drops a shard. Freeing a large shard is slow, so if `is_large` is set, `end` runs on a new thread. If the
-/// thread cannot be started, `end` runs on the current thread.
+/// Runs `end`, a closure that drops a shard. Freeing a large shard is slow, so if `is_large` is
+/// set, `end` runs on a new thread. If the thread cannot be started, `end` runs on the current
+/// thread.
 fn drop_shard<F: FnOnce() + Send + 'static>(is_large: bool, end: F) {
     if !is_large {
         return end();
@@ -610,7 +634,8 @@ fn is_log_damaged(log: &LogView) -> bool {
     log.is_suspect() || log.holes().next().is_some()
 }
 
-/// Whether the error is transient, so that the same batch can be retried without reloading the shard.
+/// Whether the error is transient, so that the same batch can be retried without reloading the
+/// shard.
 fn is_transient_error(error: &RequestError) -> bool {
     use PrepareError::{DiskFull, Truncating};
     match error {
@@ -640,7 +665,8 @@ fn produce_request(
             holding: None,
             guard: None,
         },
-        // Do not wait for replication here. The shard watches the high watermark to learn when the batch is committed.
+        // Do not wait for replication here. The shard watches the high watermark to learn when the
+        // batch is committed.
         acks: Acks::None,
         deadline: now.saturating_add(APPEND_TIMEOUT),
         by: AskedBy { asker, part: 0 },

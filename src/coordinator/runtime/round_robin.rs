@@ -1,4 +1,5 @@
-//! A queue that takes one item from each partition in rotation, so that a busy partition cannot starve the others.
+//! A queue that takes one item from each partition in rotation, so that a busy partition cannot
+//! starve the others.
 
 use std::collections::{BTreeMap, VecDeque};
 

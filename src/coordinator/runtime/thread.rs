@@ -1,12 +1,15 @@
-//! The coordinator's thread. It takes the contents of its inbox, passes them to the partitions, and sleeps until more work is due.
+//! The coordinator's thread. It takes the contents of its inbox, passes them to the partitions, and
+//! sleeps until more work is due.
 //!
 //! Each iteration of the thread's loop has three phases:
 //!
 //! 1. Handle requests.
 //! 2. Send the resulting appends and responses.
-//! 3. Do background work, such as timers and loading partitions. A busy thread skips this phase in some iterations.
+//! 3. Do background work, such as timers and loading partitions. A busy thread skips this phase in
+//!    some iterations.
 //!
-//! Phases 1 and 3 serve the partitions round-robin and stop after [`LOOP_PHASE_TIME_LIMIT`], so that no kind of work can starve the others.
+//! Phases 1 and 3 serve the partitions round-robin and stop after [`LOOP_PHASE_TIME_LIMIT`], so
+//! that no kind of work can starve the others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -23,12 +26,15 @@ use super::round_robin::RoundRobinQueue;
 use crate::core::deadlines::Deadlines;
 use crate::core::{Cx, Unserved};
 
-/// The longest time that the thread sleeps, even without a deadline. Such rare wake-ups cost almost nothing.
+/// The longest time that the thread sleeps, even without a deadline. Such rare wake-ups cost almost
+/// nothing.
 const SLEEP_MAX: Duration = Duration::from_mins(1);
-/// How long one iteration of the thread's loop may keep starting requests. Background work gets the same amount of time separately.
+/// How long one iteration of the thread's loop may keep starting requests. Background work gets the
+/// same amount of time separately.
 const LOOP_PHASE_TIME_LIMIT: Duration = Duration::from_millis(1);
-/// The pause between runs of background work while the thread has other input. An offset commit takes several loop iterations, and
-/// background work in every iteration would add to the commit's latency.
+/// The pause between runs of background work while the thread has other input. An offset commit
+/// takes several loop iterations, and background work in every iteration would add to the commit's
+/// latency.
 const BACKGROUND_WORK_INTERVAL_UNDER_LOAD: Duration = Duration::from_millis(5);
 
 pub(super) struct CoordinatorThread<M: Machine> {
@@ -106,7 +112,8 @@ impl<M: Machine> CoordinatorThread<M> {
             image: &image,
             settings: &self.settings,
         };
-        // Handle finished appends first, so that the shards know their results when they handle the new requests.
+        // Handle finished appends first, so that the shards know their results when they handle the
+        // new requests.
         for appended in inputs.append_results {
             touched.insert(appended.partition);
             if let Some(partition) = self.partitions.get_mut(&appended.partition) {
@@ -159,7 +166,8 @@ impl<M: Machine> CoordinatorThread<M> {
         self.background_ran_at = clock::uptime();
     }
 
-    /// Applies a metadata update. Adds the partitions that this broker now leads, and unloads all others.
+    /// Applies a metadata update. Adds the partitions that this broker now leads, and unloads all
+    /// others.
     fn apply_metadata_update(
         &mut self,
         update: &MetadataUpdate<M>,
@@ -212,7 +220,8 @@ impl<M: Machine> CoordinatorThread<M> {
     }
 }
 
-/// Yields items from `next` until [`LOOP_PHASE_TIME_LIMIT`] has passed, counted from the first item. The first item is always yielded.
+/// Yields items from `next` until [`LOOP_PHASE_TIME_LIMIT`] has passed, counted from the first
+/// item. The first item is always yielded.
 fn take_until_time_limit<T>(mut next: impl FnMut() -> Option<T>) -> impl Iterator<Item = T> {
     let mut began = None;
     std::iter::from_fn(move || {

@@ -1,4 +1,5 @@
-//! Parses and validates a member's acknowledgements for one partition, without looking at the records' states.
+//! Parses and validates a member's acknowledgements for one partition, without looking at the
+//! records' states.
 
 use std::ops::Range;
 
@@ -21,7 +22,8 @@ pub enum AckError {
     /// The ranges or their types are invalid (`INVALID_REQUEST`).
     #[error("{0}")]
     Malformed(&'static str),
-    /// The member does not have the acquisition lock of the record at this offset (`INVALID_RECORD_STATE`).
+    /// The member does not have the acquisition lock of the record at this offset
+    /// (`INVALID_RECORD_STATE`).
     #[error(
         "The member does not hold the record at offset {0}. Its lock has expired, it was already \
          acknowledged, or it was never lent to this member."
@@ -34,7 +36,8 @@ pub enum AckError {
     RenewalDisabled,
 }
 
-/// A member's acknowledgements for one partition: ascending offset ranges, each with its acknowledgement type.
+/// A member's acknowledgements for one partition: ascending offset ranges, each with its
+/// acknowledgement type.
 #[derive(Clone, Debug, Default)]
 pub struct Acknowledgements(pub(super) Vec<(Range<i64>, AckType)>);
 
@@ -44,7 +47,8 @@ impl Acknowledgements {
         self.0.first().map(|(range, _)| range.start)
     }
 
-    /// Adds one `AcknowledgementBatch` of a request. `is_renewal` is the request's `IsRenewAck` flag, which allows the type Renew.
+    /// Adds one `AcknowledgementBatch` of a request. `is_renewal` is the request's `IsRenewAck`
+    /// flag, which allows the type Renew.
     ///
     /// # Errors
     /// The batch is malformed or out of order, or the request has too many ranges.
@@ -56,7 +60,8 @@ impl Acknowledgements {
         is_renewal: bool,
     ) -> Result<(), AckError> {
         let malformed = |reason| Err(AckError::Malformed(reason));
-        // As in Kafka, an overlap of exactly one offset passes this check. `Window::acknowledge` refuses it later.
+        // As in Kafka, an overlap of exactly one offset passes this check. `Window::acknowledge`
+        // refuses it later.
         if first > last || first < self.0.last().map_or(-1, |(range, _)| range.end - 1) {
             return malformed("The acknowledged ranges must ascend and must not overlap.");
         }

@@ -1,23 +1,30 @@
-//! Stores a share group's progress in a partition as two log records: a full snapshot, and a *supplement* with the later changes.
+//! Stores a share group's progress in a partition as two log records: a full snapshot, and a
+//! *supplement* with the later changes.
 //!
-//! - A supplement holds all changes since its snapshot, so compaction needs to keep only the latest record of each kind.
-//! - A supplement names the revision of its snapshot, so any new snapshot invalidates it. That works even if the new snapshot comes from
-//!   an older release, which does not know supplements.
+//! - A supplement holds all changes since its snapshot, so compaction needs to keep only the latest
+//!   record of each kind.
+//! - A supplement names the revision of its snapshot, so any new snapshot invalidates it. That
+//!   works even if the new snapshot comes from an older release, which does not know supplements.
 
 use super::progress::{Revision, Span, Stored, Tally};
 
-/// A share group's progress is saved as a delta (`Supplement`) only if that saves more than this many spans compared with a full
-/// snapshot. A span is a range of consecutive offsets in the same delivery state.
+/// A share group's progress is saved as a delta (`Supplement`) only if that saves more than this
+/// many spans compared with a full snapshot. A span is a range of consecutive offsets in the same
+/// delivery state.
 const SPANS_SAVED_BY_DELTA_MIN: usize = 16;
 
-/// An incremental record: the changes to a partition's progress since its last snapshot, and its delivery statistics (`Tally`).
+/// An incremental record: the changes to a partition's progress since its last snapshot, and its
+/// delivery statistics (`Tally`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Supplement {
-    /// The revision of the snapshot that this supplement applies to. That snapshot's `claim` must also equal `state.claim`.
+    /// The revision of the snapshot that this supplement applies to. That snapshot's `claim` must
+    /// also equal `state.claim`.
     pub(crate) base: Revision,
-    /// The spans (offset ranges) of the snapshot that no longer apply. Each is identified by its end offset, in ascending order.
+    /// The spans (offset ranges) of the snapshot that no longer apply. Each is identified by its
+    /// end offset, in ascending order.
     pub(crate) removed: Vec<i64>,
-    /// The partition's current progress. Its spans (ranges of offsets in the same state) omit those that the snapshot already has.
+    /// The partition's current progress. Its spans (ranges of offsets in the same state) omit those
+    /// that the snapshot already has.
     pub(crate) state: Stored,
 }
 
@@ -25,7 +32,8 @@ fn spans_of(state: &Stored) -> &[Span] {
     state.progress.as_ref().map_or(&[], |it| &it.spans)
 }
 
-/// Returns the spans that are in `one` but not in `other`. A span is a range of consecutive offsets in the same delivery state.
+/// Returns the spans that are in `one` but not in `other`. A span is a range of consecutive offsets
+/// in the same delivery state.
 fn spans_missing_from_other<'a>(
     one: &'a Stored,
     other: &'a Stored,
@@ -57,14 +65,15 @@ impl Supplement {
     }
 }
 
-/// A share group's progress in one partition, as stored in the log: the latest full snapshot, and the record with the changes since
-/// that snapshot (the supplement).
+/// A share group's progress in one partition, as stored in the log: the latest full snapshot, and
+/// the record with the changes since that snapshot (the supplement).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SnapshotWithDelta {
     snapshot: Stored,
     supplement: Option<Supplement>,
-    /// The combined size of all incremental records (`Supplement`) written since the snapshot, counted in offset ranges (`Span`). When it
-    /// approaches the size of a full snapshot, `records_to_write` writes a new snapshot instead.
+    /// The combined size of all incremental records (`Supplement`) written since the snapshot,
+    /// counted in offset ranges (`Span`). When it approaches the size of a full snapshot,
+    /// `records_to_write` writes a new snapshot instead.
     supplement_spans_written: usize,
 }
 
@@ -107,8 +116,9 @@ impl SnapshotWithDelta {
         state
     }
 
-    /// Returns the records that make `next` the current state: a full snapshot, a *supplement* (the changes since the snapshot), or both.
-    /// Only a supplement stores the delivery statistics (`Tally`), so the statistics are lost if `may_supplement` is false.
+    /// Returns the records that make `next` the current state: a full snapshot, a *supplement* (the
+    /// changes since the snapshot), or both. Only a supplement stores the delivery statistics
+    /// (`Tally`), so the statistics are lost if `may_supplement` is false.
     pub(crate) fn records_to_write(
         &self,
         next: &Stored,
@@ -143,8 +153,8 @@ mod tests {
     use super::*;
     use crate::share::{Fate, Progress};
 
-    /// Builds a state with one span of offsets for each non-zero `failures[i]`. That span ends at offset `i + 1` (exclusive), and each of
-    /// its records has `failures[i]` failed deliveries.
+    /// Builds a state with one span of offsets for each non-zero `failures[i]`. That span ends at
+    /// offset `i + 1` (exclusive), and each of its records has `failures[i]` failed deliveries.
     fn state_with_failures(revision: i64, failures: &[i8]) -> Stored {
         let mut progress = Progress::at(0);
         let spans = (1..).zip(failures).filter(|it| *it.1 > 0);
@@ -161,7 +171,8 @@ mod tests {
         }
     }
 
-    /// Stores `next` in `logged`, as the coordinator would. Returns the number of spans that were written.
+    /// Stores `next` in `logged`, as the coordinator would. Returns the number of spans that were
+    /// written.
     fn store_and_count_spans(logged: &mut SnapshotWithDelta, next: &Stored) -> usize {
         let (snapshot, supplement) = logged.records_to_write(next, true);
         let mut count = supplement.as_ref().map_or(0, Supplement::span_count);
@@ -176,7 +187,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(16))]
 
-        /// Regression: every save of a share group's progress wrote all its offset ranges (spans), even those that had not changed.
+        /// Regression: every save of a share group's progress wrote all its offset ranges (spans),
+        /// even those that had not changed.
         #[test]
         fn small_changes_to_a_large_state_round_trip_in_small_records(edits in prop::collection::vec((0..1000_usize, 0..3_i8), 100)) {
             let mut logged = SnapshotWithDelta::default();

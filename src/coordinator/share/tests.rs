@@ -1,4 +1,5 @@
-//! Tests the rules of `Window` that the simulator does not check, such as how many records a fetch acquires.
+//! Tests the rules of `Window` that the simulator does not check, such as how many records a fetch
+//! acquires.
 
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use super::*;
 
 const NOW: MonoMillis = MonoMillis::ZERO;
 
-/// A share group's record states (`Window`) for a log of 10 batches with 8 records each. The limit on locked records is 20.
+/// A share group's record states (`Window`) for a log of 10 batches with 8 records each. The limit
+/// on locked records is 20.
 struct TestWindow(Window, ShareRules);
 
 impl TestWindow {
@@ -27,7 +29,8 @@ impl TestWindow {
         stored.progress.unwrap()
     }
 
-    /// Acquires records for the member "m". Returns the first offset, the last offset and the delivery count of each acquired range.
+    /// Acquires records for the member "m". Returns the first offset, the last offset and the
+    /// delivery count of each acquired range.
     fn fetch(&mut self, records: i64, is_strict: bool) -> Vec<(i64, i64, i8)> {
         let batches: Vec<_> = (0..10)
             .map(|n| Extent {
@@ -83,7 +86,8 @@ fn the_size_of_a_fetch_depends_on_batch_boundaries_and_the_lock_limit() {
 
 /// Invariant C6: a record that always fails must not use up the delivery attempts of other records.
 ///
-/// Regression: with a delivery limit of 2, one bad record made all records of its batch reach the limit.
+/// Regression: with a delivery limit of 2, one bad record made all records of its batch reach the
+/// limit.
 #[test]
 fn c6_only_the_poison_record_reaches_the_delivery_limit() {
     for limit in 2..=25 {
@@ -136,7 +140,8 @@ fn records_awaiting_a_retry_do_not_block_the_delivery_of_new_records() {
     assert_eq!(queue.fetch(500, true), [(20, 39, 1)]);
 }
 
-/// Invariant C4: if one acknowledged range is invalid, none of the request's acknowledgements for the partition takes effect.
+/// Invariant C4: if one acknowledged range is invalid, none of the request's acknowledgements for
+/// the partition takes effect.
 #[test]
 fn c4_a_bad_acknowledgement_changes_nothing() {
     let mut queue = new_window();
@@ -169,7 +174,8 @@ fn c4_a_bad_acknowledgement_changes_nothing() {
     );
 }
 
-/// Invariant C6: after an unclean election, acknowledged offsets may hold new records, which must be delivered.
+/// Invariant C6: after an unclean election, acknowledged offsets may hold new records, which must
+/// be delivered.
 #[test]
 fn c6_offsets_that_an_unclean_election_has_reused_are_delivered() {
     let mut queue = new_window();

@@ -1,13 +1,16 @@
-//! Tracks the records of one partition that a share group is working on. The partition's leader keeps this *window* in memory, as a
-//! list of *runs*: ranges of offsets in the same state.
+//! Tracks the records of one partition that a share group is working on. The partition's leader
+//! keeps this *window* in memory, as a list of *runs*: ranges of offsets in the same state.
 //!
-//! - A change takes effect in the window immediately. The leader then saves it at the group's coordinator, numbered with a [`Revision`].
-//!   A fetch or an acknowledgement succeeds only after that save.
-//! - If a save fails, the leader retries it. The leader never undoes the change, because the failed save may still have reached the
-//!   coordinator's log.
-//! - A fetch acquires records in two steps. It first reserves them, and receives them only once the reservation's revision is saved. The
-//!   successful save proves that this leader is not fenced (invariant C5).
-//! - The runs are contiguous, and equal neighbours are merged, so there are at most two runs for each unfinished record.
+//! - A change takes effect in the window immediately. The leader then saves it at the group's
+//!   coordinator, numbered with a [`Revision`]. A fetch or an acknowledgement succeeds only after
+//!   that save.
+//! - If a save fails, the leader retries it. The leader never undoes the change, because the failed
+//!   save may still have reached the coordinator's log.
+//! - A fetch acquires records in two steps. It first reserves them, and receives them only once the
+//!   reservation's revision is saved. The successful save proves that this leader is not fenced
+//!   (invariant C5).
+//! - The runs are contiguous, and equal neighbours are merged, so there are at most two runs for
+//!   each unfinished record.
 
 use std::ops::Range;
 
@@ -19,13 +22,14 @@ use super::acknowledgements::{AckError, AckType, Acknowledgements};
 use super::progress::{Cause, Claim, Fate, Progress, Revision, Span, Stored, Tally};
 use crate::group::names::MemberId;
 
-/// How many records a fetch may get beyond its requested count and the group's lock limit, so that the fetch ends at a batch boundary.
+/// How many records a fetch may get beyond its requested count and the group's lock limit, so that
+/// the fetch ends at a batch boundary.
 const EXTRA_RECORDS_TO_COMPLETE_BATCH_MAX: i64 = 10_000;
-/// Up to this many records that are waiting for a retry do not count against the group's limit on record locks.
-/// Otherwise they could use up the limit and block the delivery of new records.
+/// Up to this many records that are waiting for a retry do not count against the group's limit on
+/// record locks. Otherwise they could use up the limit and block the delivery of new records.
 const DELAYED_RECORDS_EXEMPT_FROM_LOCK_LIMIT: i64 = 10_000;
-/// The maximum number of records in a fetch when one more failed delivery would cause these records to be delivered one at a time.
-/// See `fetch_limit_after_failures`.
+/// The maximum number of records in a fetch when one more failed delivery would cause these records
+/// to be delivered one at a time. See `fetch_limit_after_failures`.
 const RECORDS_PER_FETCH_NEAR_DELIVERY_LIMIT: i64 = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,8 +37,8 @@ enum RecordState {
     Available,
     Reserved(Revision),
     Lent(MemberId, MonoMillis),
-    /// The record is waiting for its retry delay to pass. The value is the time at which the delay started.
-    /// If it is `None`, the next call of [`Window::expire`] starts the delay.
+    /// The record is waiting for its retry delay to pass. The value is the time at which the delay
+    /// started. If it is `None`, the next call of [`Window::expire`] starts the delay.
     Delayed(Option<MonoMillis>),
     Dying(Cause),
     Finished,
@@ -79,7 +83,8 @@ impl ConsecutiveRecords {
         };
     }
 
-    /// When the retry delay ends. This is computed from the current settings, so that an operator can shorten a running delay.
+    /// When the retry delay ends. This is computed from the current settings, so that an operator
+    /// can shorten a running delay.
     fn retry_time(&self, rules: &ShareRules) -> Option<MonoMillis> {
         let RecordState::Delayed(since) = self.state else {
             return None;
@@ -103,7 +108,8 @@ impl ConsecutiveRecords {
 #[derive(Clone, Debug)]
 pub struct Extent {
     pub offsets: Range<i64>,
-    /// False for a transaction marker, an empty batch, and an aborted batch that the group must not see.
+    /// False for a transaction marker, an empty batch, and an aborted batch that the group must not
+    /// see.
     pub is_deliverable: bool,
 }
 
@@ -111,10 +117,12 @@ pub struct Extent {
 #[derive(Clone, Copy, Debug)]
 pub struct Appetite {
     pub records: i64,
-    /// Whether the count in `records` is a hard limit, at which the fetch must stop even in the middle of a batch.
+    /// Whether the count in `records` is a hard limit, at which the fetch must stop even in the
+    /// middle of a batch.
     pub is_strict: bool,
-    /// Whether the fetch already has records of another partition. If so, it cannot take records whose delivery has failed repeatedly,
-    /// because those need a fetch of their own (see `fetch_limit_after_failures`).
+    /// Whether the fetch already has records of another partition. If so, it cannot take records
+    /// whose delivery has failed repeatedly, because those need a fetch of their own (see
+    /// `fetch_limit_after_failures`).
     pub has_records: bool,
 }
 
@@ -122,11 +130,12 @@ pub struct Appetite {
 #[derive(Clone, Debug)]
 pub struct Reservation {
     pub revision: Revision,
-    /// The range from the first reserved offset to the last. Some offsets in between may not belong to the reservation.
+    /// The range from the first reserved offset to the last. Some offsets in between may not belong
+    /// to the reservation.
     pub offsets: Range<i64>,
     pub count: i64,
-    /// Whether delivery of the reserved records has failed so often that they must be delivered apart from other records. The fetch
-    /// must then take no further records from any partition.
+    /// Whether delivery of the reserved records has failed so often that they must be delivered
+    /// apart from other records. The fetch must then take no further records from any partition.
     pub is_rationed: bool,
 }
 
@@ -145,8 +154,8 @@ pub struct DeadLetters {
     pub cause: Cause,
 }
 
-/// A share group's record states in one partition, kept by the partition's leader. The window extends from the first unfinished offset
-/// to the highest offset that a fetch has reached.
+/// A share group's record states in one partition, kept by the partition's leader. The window
+/// extends from the first unfinished offset to the highest offset that a fetch has reached.
 #[derive(Clone, Debug)]
 pub struct Window {
     claim: Claim,
@@ -159,10 +168,12 @@ pub struct Window {
 }
 
 impl Window {
-    /// Builds the window from the progress that was loaded from the coordinator. `claim` is the fencing token of that load.
+    /// Builds the window from the progress that was loaded from the coordinator. `claim` is the
+    /// fencing token of that load.
     ///
-    /// Progress beyond `valid_end` is discarded. Only up to that offset is this leader's log known to match the log in which the progress
-    /// was made. After an unclean election, later offsets hold different records, which must still be delivered (invariant C6).
+    /// Progress beyond `valid_end` is discarded. Only up to that offset is this leader's log known
+    /// to match the log in which the progress was made. After an unclean election, later offsets
+    /// hold different records, which must still be delivered (invariant C6).
     pub fn new(claim: Claim, progress: &Progress, valid_end: i64) -> Self {
         let start = progress.start.min(valid_end);
         let mut first = start;
@@ -195,8 +206,9 @@ impl Window {
         }
     }
 
-    /// The offset from which a share fetch should read the log. This is the window's first record that is available for delivery, or else
-    /// the window's end. In the second case, returns `None` if the limit on record locks allows no more records.
+    /// The offset from which a share fetch should read the log. This is the window's first record
+    /// that is available for delivery, or else the window's end. In the second case, returns `None`
+    /// if the limit on record locks allows no more records.
     pub fn next_offset(&self, rules: &ShareRules) -> Option<i64> {
         let available = self
             .runs
@@ -207,8 +219,9 @@ impl Window {
             .or_else(|| (self.remaining_record_locks(rules) > 0).then(|| self.end_offset()))
     }
 
-    /// Finishes the records below `log_start` that were still waiting for delivery, because the log has deleted them. Returns their number.
-    /// Deleted records that a member currently holds are left alone, so the member can still acknowledge them.
+    /// Finishes the records below `log_start` that were still waiting for delivery, because the log
+    /// has deleted them. Returns their number. Deleted records that a member currently holds are
+    /// left alone, so the member can still acknowledge them.
     pub fn follow_log_start(&mut self, log_start: i64) -> i64 {
         let mut count = (log_start - self.end_offset()).max(0);
         for run in self
@@ -229,8 +242,9 @@ impl Window {
 
     /// Reserves available records for a fetch. `appetite` says how many the fetch wants.
     ///
-    /// `batches` must list the log's batches from the offset `from` on, without omitting any. Offsets that lie between the listed batches,
-    /// or in a batch that is not deliverable, are marked as finished.
+    /// `batches` must list the log's batches from the offset `from` on, without omitting any.
+    /// Offsets that lie between the listed batches, or in a batch that is not deliverable, are
+    /// marked as finished.
     pub fn reserve(
         &mut self,
         from: i64,
@@ -252,9 +266,9 @@ impl Window {
         let mut room = self.remaining_record_locks(rules);
         let mut count = 0;
         let mut at = from.max(self.start);
-        // Records that have failed repeatedly are delivered in smaller fetches. `fetch_ration` is the maximum number of records in this
-        // fetch, if any, and depends on how often the fetch's first record has failed. Reserving stops at a record that needs a different
-        // maximum.
+        // Records that have failed repeatedly are delivered in smaller fetches. `fetch_ration` is
+        // the maximum number of records in this fetch, if any, and depends on how often the fetch's
+        // first record has failed. Reserving stops at a record that needs a different maximum.
         let mut edits = Vec::new();
         let mut fetch_ration = None;
         'batches: for Extent {
@@ -328,8 +342,9 @@ impl Window {
         })
     }
 
-    /// Locks the reserved records for the member, and returns them. The lock timeouts start now.
-    /// If the coordinator has not saved the window's changes up to `reservation`, cancels the reservation and returns no records.
+    /// Locks the reserved records for the member, and returns them. The lock timeouts start now. If
+    /// the coordinator has not saved the window's changes up to `reservation`, cancels the
+    /// reservation and returns no records.
     pub fn hand_over(
         &mut self,
         reservation: Revision,
@@ -370,12 +385,14 @@ impl Window {
         self.compact_runs();
     }
 
-    /// Applies all acknowledgements or none. As in Kafka, offsets below the start offset are ignored.
-    /// Returns the sequence number of this change. The caller must not answer the member until the change has been saved.
+    /// Applies all acknowledgements or none. As in Kafka, offsets below the start offset are
+    /// ignored. Returns the sequence number of this change. The caller must not answer the member
+    /// until the change has been saved.
     ///
     /// # Errors
-    /// Fails if the member does not hold one of the records, an offset is acknowledged twice, or a range ends beyond the window.
-    /// Also fails if the member renews a lock and the group does not allow that.
+    /// Fails if the member does not hold one of the records, an offset is acknowledged twice, or a
+    /// range ends beyond the window. Also fails if the member renews a lock and the group does not
+    /// allow that.
     pub fn acknowledge(
         &mut self,
         member: &MemberId,
@@ -436,8 +453,9 @@ impl Window {
         }
     }
 
-    /// Releases the records whose locks have expired. Also starts the timer of each new retry delay, and makes records available again
-    /// once their delay is over. Call this after every change to the window.
+    /// Releases the records whose locks have expired. Also starts the timer of each new retry
+    /// delay, and makes records available again once their delay is over. Call this after every
+    /// change to the window.
     pub fn expire(&mut self, now: MonoMillis, rules: &ShareRules) {
         let mut has_changed = false;
         for run in &mut self.runs {
@@ -460,8 +478,8 @@ impl Window {
         }
     }
 
-    /// Finds an acquisition lock that has expired, and returns the member that holds it and the first locked offset. This does not
-    /// release the lock; [`Window::expire`] does.
+    /// Finds an acquisition lock that has expired, and returns the member that holds it and the
+    /// first locked offset. This does not release the lock; [`Window::expire`] does.
     pub fn overdue(&self, now: MonoMillis) -> Option<(MemberId, i64)> {
         self.runs
             .iter()
@@ -473,7 +491,8 @@ impl Window {
         self.runs.iter().any(|run| run.is_acquired_by(member))
     }
 
-    /// Whether the record at [`Window::next_offset`] has failed so often that it must be the only record in its fetch.
+    /// Whether the record at [`Window::next_offset`] has failed so often that it must be the only
+    /// record in its fetch.
     pub fn is_next_alone(&self, rules: &ShareRules) -> bool {
         let next = self
             .runs
@@ -482,8 +501,8 @@ impl Window {
         next.is_some_and(|run| fetch_limit_after_failures(run.failures, rules) == Some(1))
     }
 
-    /// Whether the record at [`Window::next_offset`] has failed so many deliveries that it must be delivered alone or with only a few
-    /// others.
+    /// Whether the record at [`Window::next_offset`] has failed so many deliveries that it must be
+    /// delivered alone or with only a few others.
     pub fn is_next_rationed(&self, rules: &ShareRules) -> bool {
         let next = self
             .runs
@@ -500,7 +519,8 @@ impl Window {
         })
     }
 
-    /// Whether the member has acquired a record whose delivery has failed so often that the record must be delivered alone.
+    /// Whether the member has acquired a record whose delivery has failed so often that the record
+    /// must be delivered alone.
     pub fn isolates(&self, member: &MemberId, rules: &ShareRules) -> bool {
         self.runs.iter().any(|run| {
             run.is_acquired_by(member) && fetch_limit_after_failures(run.failures, rules) == Some(1)
@@ -524,8 +544,9 @@ impl Window {
         locks.min()
     }
 
-    /// Returns the current revision of the delivery state, and the records that are due for the dead-letter topic. The caller must not
-    /// write them to that topic until the coordinator has saved the revision.
+    /// Returns the current revision of the delivery state, and the records that are due for the
+    /// dead-letter topic. The caller must not write them to that topic until the coordinator has
+    /// saved the revision.
     pub fn dead_letters(&self) -> (Revision, Vec<DeadLetters>) {
         let dying = self.runs.iter().filter_map(|run| match run.state {
             RecordState::Dying(cause) => Some(DeadLetters {
@@ -538,8 +559,8 @@ impl Window {
         (self.revision, dying.collect())
     }
 
-    /// Marks the records in `letters`, which [`Window::dead_letters`] returned, as finished. If the records are to go to a dead-letter
-    /// topic, the caller must have written them there first.
+    /// Marks the records in `letters`, which [`Window::dead_letters`] returned, as finished. If the
+    /// records are to go to a dead-letter topic, the caller must have written them there first.
     pub fn bury(&mut self, letters: &[DeadLetters]) {
         let edits: Vec<_> = letters.iter().map(|it| (it.offsets.clone(), ())).collect();
         let mut count = 0;
@@ -553,8 +574,9 @@ impl Window {
         self.touch();
     }
 
-    /// Adds `count` to the number of dead-letter entries that lack a copy of the original record. This call does not cause the state to be
-    /// saved. The new number is included in the save that [`Window::bury`] triggers.
+    /// Adds `count` to the number of dead-letter entries that lack a copy of the original record.
+    /// This call does not cause the state to be saved. The new number is included in the save that
+    /// [`Window::bury`] triggers.
     pub fn count_incomplete_letters(&mut self, count: i64) {
         self.tally.incomplete_letters = self.tally.incomplete_letters.saturating_add(count);
     }
@@ -568,7 +590,8 @@ impl Window {
             .sum()
     }
 
-    /// Whether the window can be dropped: all its changes are saved, and every record is either available or finished.
+    /// Whether the window can be dropped: all its changes are saved, and every record is either
+    /// available or finished.
     pub fn is_at_rest(&self) -> bool {
         self.is_saved(self.revision)
             && self
@@ -577,15 +600,16 @@ impl Window {
                 .all(|run| matches!(run.state, RecordState::Available | RecordState::Finished))
     }
 
-    /// Marks the window as changed by raising its revision, so that it is saved again. Returns the new revision.
-    /// The save will fail if the group's progress has been reset or loaded again in the meantime.
+    /// Marks the window as changed by raising its revision, so that it is saved again. Returns the
+    /// new revision. The save will fail if the group's progress has been reset or loaded again in
+    /// the meantime.
     pub fn touch(&mut self) -> Revision {
         self.revision.0 += 1;
         self.revision
     }
 
-    /// Returns the state to send to the coordinator for saving, or `None` if everything is saved. The state gets a new revision each time,
-    /// even if the caller is only retrying a failed save.
+    /// Returns the state to send to the coordinator for saving, or `None` if everything is saved.
+    /// The state gets a new revision each time, even if the caller is only retrying a failed save.
     pub fn next_save(&mut self) -> Option<Stored> {
         if self.is_saved(self.revision) {
             return None;
@@ -650,8 +674,9 @@ impl Window {
         rules.locks_max + exempt - unfinished.map(ConsecutiveRecords::len).sum::<i64>()
     }
 
-    /// Applies `edits`, each of which names an offset range. An edit with `Some(revision)` reserves the range's records under that
-    /// revision. An edit with `None` marks them as finished. Only records in the `Available` state are changed.
+    /// Applies `edits`, each of which names an offset range. An edit with `Some(revision)` reserves
+    /// the range's records under that revision. An edit with `None` marks them as finished. Only
+    /// records in the `Available` state are changed.
     fn edit_available_records(&mut self, edits: &[(Range<i64>, Option<Revision>)]) {
         let end = self.end_offset();
         let beyond = edits.last().filter(|(last, _)| last.end > end);
@@ -664,8 +689,8 @@ impl Window {
         });
     }
 
-    /// Applies `change` to the offsets in each range of `edits`. The ranges must be in ascending order.
-    /// A `ConsecutiveRecords` that lies only partly inside a range is split first.
+    /// Applies `change` to the offsets in each range of `edits`. The ranges must be in ascending
+    /// order. A `ConsecutiveRecords` that lies only partly inside a range is split first.
     fn update_records_in_ranges<T: Copy>(
         &mut self,
         edits: &[(Range<i64>, T)],
@@ -696,8 +721,8 @@ impl Window {
         self.compact_runs();
     }
 
-    /// Merges neighbouring runs (ranges of offsets) that have the same state and failure count. Then advances the start offset past
-    /// finished records.
+    /// Merges neighbouring runs (ranges of offsets) that have the same state and failure count.
+    /// Then advances the start offset past finished records.
     fn compact_runs(&mut self) {
         self.runs.dedup_by(|next, run| {
             let is_same = run.state == next.state && run.failures == next.failures;
@@ -716,11 +741,13 @@ impl Window {
     }
 }
 
-/// Limits how many records one fetch may deliver if their delivery has already failed `failures` times. Returns `None` for no limit. The
-/// limit falls as failures grow, so that a record which crashes its consumer does not use up the delivery attempts of its neighbours.
+/// Limits how many records one fetch may deliver if their delivery has already failed `failures`
+/// times. Returns `None` for no limit. The limit falls as failures grow, so that a record which
+/// crashes its consumer does not use up the delivery attempts of its neighbours.
 ///
-/// If `delivery_limit` is above 3, a record is delivered alone in its last two attempts, not just in the last one. Even a record that is
-/// delivered alone can fail because of another record, since a client may merge the responses of two brokers into one poll.
+/// If `delivery_limit` is above 3, a record is delivered alone in its last two attempts, not just
+/// in the last one. Even a record that is delivered alone can fail because of another record, since
+/// a client may merge the responses of two brokers into one poll.
 fn fetch_limit_after_failures(failures: i8, rules: &ShareRules) -> Option<i64> {
     let limit = rules.delivery_limit;
     let alone_from = if limit > 3 { limit - 2 } else { limit - 1 };

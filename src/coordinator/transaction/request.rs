@@ -17,22 +17,25 @@ pub type TransactionalId = Arc<str>;
 pub enum Request {
     /// An operation on one transactional id.
     Of(TransactionalId, Operation),
-    /// Lists all transactional ids that pass the filter, in one step. The broker sends [`Request::ListPage`] instead, because one long scan
-    /// would delay other requests.
+    /// Lists all transactional ids that pass the filter, in one step. The broker sends
+    /// [`Request::ListPage`] instead, because one long scan would delay other requests.
     List(ListFilter),
-    /// Lists one page of transactional ids. The page starts after the given id, or at the beginning for `None`. Answered with
-    /// [`Answer::Page`].
+    /// Lists one page of transactional ids. The page starts after the given id, or at the beginning
+    /// for `None`. Answered with [`Answer::Page`].
     ListPage(ListFilter, Option<TransactionalId>),
 }
 
 /// An operation on one transactional id.
 #[derive(Clone, Debug)]
 pub enum Operation {
-    /// Registers a new producer for the id, or raises the current producer's epoch. Answered with [`Answer::Producer`].
+    /// Registers a new producer for the id, or raises the current producer's epoch. Answered with
+    /// [`Answer::Producer`].
     Init(Init),
-    /// Adds partitions to the open transaction, and starts a transaction if none is open. Answered with [`Answer::Done`].
+    /// Adds partitions to the open transaction, and starts a transaction if none is open. Answered
+    /// with [`Answer::Done`].
     Add(Partitions, TxnVersion),
-    /// Checks whether the partitions are part of the open transaction. Answered with [`Answer::Missing`].
+    /// Checks whether the partitions are part of the open transaction. Answered with
+    /// [`Answer::Missing`].
     Verify(Partitions),
     /// Commits or aborts the transaction. Answered with [`Answer::Producer`].
     End(End),
@@ -41,7 +44,8 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Gives an `Init` or `End` operation an unused producer id, so that the operation can be retried after [`TxnError::NeedsProducerId`].
+    /// Gives an `Init` or `End` operation an unused producer id, so that the operation can be
+    /// retried after [`TxnError::NeedsProducerId`].
     pub fn supply(&mut self, producer_id: i64) {
         if let Self::Init(Init { spare_id, .. }) | Self::End(End { spare_id, .. }) = self {
             *spare_id = Some(producer_id);
@@ -54,9 +58,11 @@ impl Operation {
 pub struct Init {
     /// `transaction.timeout.ms`, as the client sent it.
     pub timeout_ms: i32,
-    /// The producer's current id and epoch, if a running producer asks for a new epoch (KIP-360). `None` for a newly started producer.
+    /// The producer's current id and epoch, if a running producer asks for a new epoch (KIP-360).
+    /// `None` for a newly started producer.
     pub continues: Option<Producer>,
-    /// An unused producer id. It is needed if the transactional id is new or its epochs are exhausted.
+    /// An unused producer id. It is needed if the transactional id is new or its epochs are
+    /// exhausted.
     pub spare_id: Option<i64>,
 }
 
@@ -89,7 +95,8 @@ pub struct ListFilter {
     pub states: Option<Vec<State>>,
     /// Matches the transactional ids whose producer id is in this set.
     pub producer_ids: Option<Arc<BTreeSet<i64>>>,
-    /// Matches the ids whose transaction start time (`started_at`) is more than this many milliseconds ago.
+    /// Matches the ids whose transaction start time (`started_at`) is more than this many
+    /// milliseconds ago.
     pub older_than_ms: Option<i64>,
     /// A regular expression that the id must match.
     pub pattern: Option<Pattern>,
@@ -119,7 +126,8 @@ pub enum Answer {
     Described(Box<Transaction>),
     /// The transactional ids that match the filter of a list request.
     Listed(Vec<Listed>),
-    /// One page of the ids that pass the filter, and the id after which the next page starts. `None` marks the last page.
+    /// One page of the ids that pass the filter, and the id after which the next page starts.
+    /// `None` marks the last page.
     Page(Vec<Listed>, Option<TransactionalId>),
 }
 
@@ -129,10 +137,11 @@ pub type Response = Result<Answer, TxnError>;
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TxnError {
-    /// This broker cannot act as the coordinator right now, or the request's record was not committed in time.
+    /// This broker cannot act as the coordinator right now, or the request's record was not
+    /// committed in time.
     Unserved(Unserved),
-    /// The coordinator needs a new producer id for this request. The broker must allocate one and submit the request again with it.
-    /// Clients never see this error.
+    /// The coordinator needs a new producer id for this request. The broker must allocate one and
+    /// submit the request again with it. Clients never see this error.
     NeedsProducerId,
     /// The transactional id is empty.
     EmptyId,
@@ -140,7 +149,8 @@ pub enum TxnError {
     NotFound,
     /// The timeout is not positive, or above `transaction.max.timeout.ms`.
     InvalidTimeout,
-    /// The transactional id is unknown, or the request's producer id differs from the stored producer id.
+    /// The transactional id is unknown, or the request's producer id differs from the stored
+    /// producer id.
     WrongProducerId,
     /// The producer's epoch is not the current one.
     Fenced,
@@ -150,7 +160,8 @@ pub enum TxnError {
     Concurrent,
     /// The transaction has so many partitions that its record would not fit in one batch.
     TooLarge,
-    /// Creating the transactional id would exceed a limit on the state that the broker keeps for clients.
+    /// Creating the transactional id would exceed a limit on the state that the broker keeps for
+    /// clients.
     NoRoom,
     /// No transaction begins in a read-only cluster, and none commits in a standby.
     ReadOnly,

@@ -1,13 +1,16 @@
-//! The state machine (*shard*) for one partition of `__transaction_state`. It stores the transactional ids, collects their records into
-//! batches, and delays responses until those batches are committed.
+//! The state machine (*shard*) for one partition of `__transaction_state`. It stores the
+//! transactional ids, collects their records into batches, and delays responses until those batches
+//! are committed.
 //!
-//! - A request sees all earlier changes, including uncommitted changes. A result or error that reveals a transactional id's state
-//!   therefore waits until the id's latest record is committed, so that no failover can undo it. List requests do not wait.
-//! - Invariant C3: the shard requests a transaction's markers only after the record with its outcome is committed.
-//! - A request that arrives while markers are being written waits briefly for them. Kafka refuses such a request, which makes the
-//!   client back off.
-//! - Invariant X7: no transaction begins in a read-only cluster. A standby also aborts the open ones and confirms no commit, because
-//!   a failover may have aborted their records.
+//! - A request sees all earlier changes, including uncommitted changes. A result or error that
+//!   reveals a transactional id's state therefore waits until the id's latest record is committed,
+//!   so that no failover can undo it. List requests do not wait.
+//! - Invariant C3: the shard requests a transaction's markers only after the record with its
+//!   outcome is committed.
+//! - A request that arrives while markers are being written waits briefly for them. Kafka refuses
+//!   such a request, which makes the client back off.
+//! - Invariant X7: no transaction begins in a read-only cluster. A standby also aborts the open
+//!   ones and confirms no commit, because a failover may have aborted their records.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use std::ops::Bound;
@@ -31,21 +34,25 @@ pub type Cx<'a> = core::Cx<'a, TransactionConfig>;
 /// An input to a shard of transactions.
 pub type Event = core::Event<Request>;
 
-/// How long a response waits for the transactional id's latest record to be committed. After that, the request fails with `NotAvailable`.
+/// How long a response waits for the transactional id's latest record to be committed. After that,
+/// the request fails with `NotAvailable`.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest time that a request waits for the previous transaction's markers to be written. The limit is short, because the wait
-/// delays later responses on the client's connection.
+/// The longest time that a request waits for the previous transaction's markers to be written. The
+/// limit is short, because the wait delays later responses on the client's connection.
 const MARKER_WAIT_MAX: Duration = Duration::from_millis(100);
-/// How many requests per transactional id may wait for markers to be written. Further requests fail with `Concurrent`.
+/// How many requests per transactional id may wait for markers to be written. Further requests fail
+/// with `Concurrent`.
 const WAITING_REQUESTS_PER_ID_MAX: usize = 64;
 /// The approximate limit on the size of one batch.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The limit on uncommitted records. Once it is reached, requests that write get a retriable error.
 const UNCOMMITTED_RECORDS_MAX: usize = 20_000;
-/// How many timed-out transactions and expired transactional ids one tick may handle, so that requests do not wait long.
+/// How many timed-out transactions and expired transactional ids one tick may handle, so that
+/// requests do not wait long.
 const DEADLINES_PER_TICK_MAX: usize = 64;
-/// While this many records are uncommitted, the shard neither aborts timed-out transactions nor expires idle transactional ids. This
-/// keeps most of `UNCOMMITTED_RECORDS_MAX` free for clients' requests.
+/// While this many records are uncommitted, the shard neither aborts timed-out transactions nor
+/// expires idle transactional ids. This keeps most of `UNCOMMITTED_RECORDS_MAX` free for clients'
+/// requests.
 const UNCOMMITTED_RECORDS_TO_PAUSE_EXPIRY: usize = UNCOMMITTED_RECORDS_MAX / 4;
 /// The maximum number of transactional ids that one call of `schedule_deadlines` handles.
 const IDS_SCHEDULED_PER_CALL_MAX: usize = 256;
@@ -70,7 +77,8 @@ pub struct Markers {
     pub producer: Producer,
     /// True for a commit, false for an abort.
     pub is_commit: bool,
-    /// The version of the transaction protocol. In version 2, the markers have a higher epoch than the transaction's records.
+    /// The version of the transaction protocol. In version 2, the markers have a higher epoch than
+    /// the transaction's records.
     pub version: TxnVersion,
     /// The partitions that need a marker.
     pub partitions: BTreeSet<TopicPartition>,
@@ -83,9 +91,11 @@ pub enum Action {
     Append(BatchId, Vec<Record>),
     /// Send the response to a request.
     Answer(AskId, Response),
-    /// Write the markers, retrying until each is committed in its partition. Then call [`Shard::markers_written`].
+    /// Write the markers, retrying until each is committed in its partition. Then call
+    /// [`Shard::markers_written`].
     WriteMarkers(Markers),
-    /// Log that this id's transaction is being aborted, because it has exceeded its timeout or the cluster is a standby.
+    /// Log that this id's transaction is being aborted, because it has exceeded its timeout or the
+    /// cluster is a standby.
     TimedOut(TransactionalId),
 }
 
@@ -95,22 +105,28 @@ pub struct Shard {
     all: BTreeMap<TransactionalId, Transaction>,
     /// When each open transaction times out, and each idle id expires.
     deadlines: Deadlines<TransactionalId>,
-    /// The progress of `schedule_deadlines`, which handles a limited number of transactional ids per call: the time of its last call, and
-    /// the last id that it handled. `None` if no ids remain.
+    /// The progress of `schedule_deadlines`, which handles a limited number of transactional ids
+    /// per call: the time of its last call, and the last id that it handled. `None` if no ids
+    /// remain.
     scheduling: Option<(MonoMillis, TransactionalId)>,
-    /// The expiration period of idle ids that was used to compute `deadlines`. If the setting changes, the deadlines are recomputed.
+    /// The expiration period of idle ids that was used to compute `deadlines`. If the setting
+    /// changes, the deadlines are recomputed.
     expiration: Duration,
-    /// The transactional ids whose latest replayed record has the state `Prepare`. `start` requests their markers again.
+    /// The transactional ids whose latest replayed record has the state `Prepare`. `start` requests
+    /// their markers again.
     prepared: BTreeSet<TransactionalId>,
-    /// The ids whose next transaction a read-only cluster has kept from beginning. librdkafka aborts it when its records time out.
+    /// The ids whose next transaction a read-only cluster has kept from beginning. librdkafka
+    /// aborts it when its records time out.
     unopened: BTreeSet<TransactionalId>,
     /// The records for the next batch.
     open_batch: Vec<Record>,
     open_batch_bytes: usize,
     uncommitted: Uncommitted<Vec<Markers>, (AskId, Response)>,
-    /// Maps a transactional id to the newest uncommitted batch that changes the id. Responses about the id wait for that batch to commit.
+    /// Maps a transactional id to the newest uncommitted batch that changes the id. Responses about
+    /// the id wait for that batch to commit.
     last_batch: BTreeMap<TransactionalId, BatchId>,
-    /// For each transactional id, the requests that wait until its transaction's markers have been written, in order of arrival.
+    /// For each transactional id, the requests that wait until its transaction's markers have been
+    /// written, in order of arrival.
     waiting: BTreeMap<TransactionalId, Vec<(AskId, Operation)>>,
     marker_wait_deadlines: Deadlines<TransactionalId>,
 }
@@ -139,7 +155,8 @@ impl Shard {
         };
     }
 
-    /// Starts the timers, and requests the markers of all prepared transactions. The whole log must be replayed and committed.
+    /// Starts the timers, and requests the markers of all prepared transactions. The whole log must
+    /// be replayed and committed.
     pub fn start(&mut self, cx: &Cx<'_>, actions: &mut Vec<Action>) {
         for id in std::mem::take(&mut self.prepared) {
             let markers = self
@@ -151,8 +168,9 @@ impl Shard {
         self.schedule_deadlines(cx, None);
     }
 
-    /// Schedules the transaction timeout or the expiry of each transactional id that sorts after `after`. An open transaction that already
-    /// has a deadline keeps it. One call handles at most `IDS_SCHEDULED_PER_CALL_MAX` ids, and later ticks continue with the rest.
+    /// Schedules the transaction timeout or the expiry of each transactional id that sorts after
+    /// `after`. An open transaction that already has a deadline keeps it. One call handles at most
+    /// `IDS_SCHEDULED_PER_CALL_MAX` ids, and later ticks continue with the rest.
     fn schedule_deadlines(&mut self, cx: &Cx<'_>, after: Option<&str>) {
         self.expiration = cx.settings.id_expiration;
         let mut ids = ids_after(&self.all, after);
@@ -177,7 +195,8 @@ impl Shard {
         self.uncommitted_record_count() < UNCOMMITTED_RECORDS_TO_PAUSE_EXPIRY
     }
 
-    /// Handles one event. The resulting records are normally buffered until [`Shard::flush`], so that several events share a batch.
+    /// Handles one event. The resulting records are normally buffered until [`Shard::flush`], so
+    /// that several events share a batch.
     pub fn handle(&mut self, cx: &Cx<'_>, event: Event, actions: &mut Vec<Action>) {
         if self.expiration != cx.settings.id_expiration {
             self.schedule_deadlines(cx, None);
@@ -197,13 +216,15 @@ impl Shard {
             Event::Appended(batch, end) => self.uncommitted.appended(batch, end),
             Event::Committed(high_watermark) => self.handle_high_watermark(high_watermark, actions),
             Event::Metadata(_) if is_standby(cx) => self.schedule_deadlines(cx, None),
-            // `Metadata` reports deleted topics. They need no handling here, because the code that sends markers skips them.
-            // `Refused` cannot occur, because it applies only to batches with a producer id, and this shard's batches have none.
+            // `Metadata` reports deleted topics. They need no handling here, because the code that
+            // sends markers skips them. `Refused` cannot occur, because it applies only to batches
+            // with a producer id, and this shard's batches have none.
             Event::Metadata(_) | Event::Refused(..) => {}
         }
     }
 
-    /// Completes the transaction once [`Action::WriteMarkers`] is done, and handles the requests that were waiting for the markers.
+    /// Completes the transaction once [`Action::WriteMarkers`] is done, and handles the requests
+    /// that were waiting for the markers.
     pub fn markers_written(
         &mut self,
         cx: &Cx<'_>,
@@ -219,7 +240,8 @@ impl Shard {
         }
     }
 
-    /// Turns the records collected since the last flush into one batch, and adds the action that appends it.
+    /// Turns the records collected since the last flush into one batch, and adds the action that
+    /// appends it.
     pub fn flush(&mut self, actions: &mut Vec<Action>) {
         if self.open_batch.is_empty() {
             return;
@@ -300,7 +322,8 @@ impl Shard {
         let of_producer = known.ok_or(TxnError::WrongProducerId);
         let is_open = known.is_some_and(|it| it.state == State::Ongoing);
         match operation {
-            // An open transaction may still name a partition. Its write is then refused with an error after which every client can abort.
+            // An open transaction may still name a partition. Its write is then refused with an
+            // error after which every client can abort.
             Operation::Add(..) if !is_open && cx.image.read_only().is_some() => {
                 Err(TxnError::ReadOnly)
             }
@@ -329,8 +352,9 @@ impl Shard {
         }
     }
 
-    /// Refuses a write while too many records are uncommitted. Also refuses an open transaction whose record would be too large, because
-    /// the append would fail and force a reload of the whole shard.
+    /// Refuses a write while too many records are uncommitted. Also refuses an open transaction
+    /// whose record would be too large, because the append would fail and force a reload of the
+    /// whole shard.
     fn check_write_limits(&self, cx: &Cx<'_>, id: &str, step: Step) -> Result<Step, TxnError> {
         let (Step::Write(next, _) | Step::Wait(Some(next))) = &step else {
             return Ok(step);
@@ -372,7 +396,8 @@ impl Shard {
         mut value: Option<Transaction>,
         actions: &mut Vec<Action>,
     ) {
-        // If the transaction is being committed or aborted and has no partitions, complete it at once. There are no markers to write.
+        // If the transaction is being committed or aborted and has no partitions, complete it at
+        // once. There are no markers to write.
         let is_markerless = |it: &&Transaction| it.partitions.is_empty();
         if let Some(completed) = value
             .as_ref()
@@ -391,7 +416,8 @@ impl Shard {
             Some(value) => self.all.insert(id.clone(), value.clone()),
             None => self.all.remove(id),
         };
-        // Do not recompute the deadline while a transaction stays open, so that a jump of the wall clock cannot move the timeout.
+        // Do not recompute the deadline while a transaction stays open, so that a jump of the wall
+        // clock cannot move the timeout.
         let is_open =
             |it: &Option<Transaction>| it.as_ref().is_some_and(|it| it.state == State::Ongoing);
         if value.is_none() || is_open(&value) {
@@ -454,7 +480,8 @@ impl Shard {
         Answer::Listed(list_matching_transactions(self.all.iter(), filter, now))
     }
 
-    /// Like `list_ids`, but scans at most `IDS_PER_PAGE_MAX` transactional ids, starting with the first id that is greater than `after`.
+    /// Like `list_ids`, but scans at most `IDS_PER_PAGE_MAX` transactional ids, starting with the
+    /// first id that is greater than `after`.
     pub(crate) fn list_page(
         &self,
         filter: &ListFilter,
@@ -508,15 +535,17 @@ fn list_matching_transactions<'a>(
     listed.collect()
 }
 
-/// Whether a topic in `add` was deleted and restored, and may still lack the marker of this producer's earlier transaction. If so, the
-/// producer must wait, because that marker would also end its new transaction.
+/// Whether a topic in `add` was deleted and restored, and may still lack the marker of this
+/// producer's earlier transaction. If so, the producer must wait, because that marker would also
+/// end its new transaction.
 fn awaits_earlier_marker(cx: &Cx<'_>, add: &Partitions) -> bool {
     let deletions = cx.image.deletions();
     let is_waiting = |of: &TopicPartition| match cx.image.topics().by_name(&of.topic) {
         Some(topic) => deletions
             .find(topic.id())
             .is_some_and(|it| it.lacks_marker(add.producer.id)),
-        // The topic exists, but `cx.image` is too old to show it. It could be any deleted topic that was just restored, so check them all.
+        // The topic exists, but `cx.image` is too old to show it. It could be any deleted topic
+        // that was just restored, so check them all.
         None => deletions.iter().any(|it| it.lacks_marker(add.producer.id)),
     };
     !deletions.is_empty() && add.partitions.iter().any(is_waiting)
@@ -530,8 +559,8 @@ fn duration_from_millis_or_zero(count: impl TryInto<u64>) -> Duration {
     Duration::from_millis(count.try_into().unwrap_or(0))
 }
 
-/// When an open transaction times out, or an idle id expires. Even if the wall clock has jumped back, the deadline is at most one full
-/// timeout or expiration period away.
+/// When an open transaction times out, or an idle id expires. Even if the wall clock has jumped
+/// back, the deadline is at most one full timeout or expiration period away.
 fn deadline_of(cx: &Cx<'_>, transaction: &Transaction) -> Option<MonoMillis> {
     let (now, since, whole) = match transaction.state {
         State::Ongoing if is_standby(cx) => return Some(cx.now),

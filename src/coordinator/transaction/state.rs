@@ -4,10 +4,10 @@
 //! Empty, Complete --add--> Ongoing --end, timeout, another producer--> Prepare --markers--> Complete
 //! ```
 //!
-//! - The producer's epoch rises when the coordinator aborts a transaction by itself. In version 2 of the protocol, it rises at the end
-//!   of every transaction (KIP-890).
-//! - The highest epoch, 32767, is never given to a producer. It is reserved for the markers that fence epoch 32766. After that, the
-//!   transactional id continues with a new producer id.
+//! - The producer's epoch rises when the coordinator aborts a transaction by itself. In version 2
+//!   of the protocol, it rises at the end of every transaction (KIP-890).
+//! - The highest epoch, 32767, is never given to a producer. It is reserved for the markers that
+//!   fence epoch 32766. After that, the transactional id continues with a new producer id.
 
 use std::collections::BTreeSet;
 
@@ -19,8 +19,9 @@ use crate::core::TopicPartition;
 
 /// The highest epoch that a producer is given.
 pub const LAST_EPOCH: i16 = i16::MAX - 1;
-/// An upper bound on the size of a transaction record's fixed fields, that is, all but the transactional id, topic names and partitions.
-/// Size estimates also use this value as the overhead of each topic in the record.
+/// An upper bound on the size of a transaction record's fixed fields, that is, all but the
+/// transactional id, topic names and partitions. Size estimates also use this value as the overhead
+/// of each topic in the record.
 const RECORD_OVERHEAD_BYTES: usize = 96;
 
 /// A producer id with its epoch, as clients send them.
@@ -44,7 +45,8 @@ pub enum State {
         /// True for a commit, false for an abort.
         is_commit: bool,
     },
-    /// The transaction has ended, and its commit or abort marker has been written to every partition.
+    /// The transaction has ended, and its commit or abort marker has been written to every
+    /// partition.
     Complete {
         /// True for a commit, false for an abort.
         is_commit: bool,
@@ -78,14 +80,18 @@ impl State {
 /// The state of one transactional id, as stored in `__transaction_state`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// The current producer id and epoch. In the state `Prepare`, the commit or abort markers are written with this epoch.
+    /// The current producer id and epoch. In the state `Prepare`, the commit or abort markers are
+    /// written with this epoch.
     pub producer: Producer,
-    /// The producer id before the last state change. It differs from `producer.id` right after a new producer id was assigned.
+    /// The producer id before the last state change. It differs from `producer.id` right after a
+    /// new producer id was assigned.
     pub previous_id: Option<i64>,
-    /// The producer id to use once the markers are written. Set only if the current id's epochs are exhausted.
+    /// The producer id to use once the markers are written. Set only if the current id's epochs are
+    /// exhausted.
     pub next_id: Option<i64>,
-    /// The producer's epoch before the coordinator raised it. A producer that has missed the change, for example because a response was
-    /// lost, is recognized by this epoch. The log does not store this field.
+    /// The producer's epoch before the coordinator raised it. A producer that has missed the
+    /// change, for example because a response was lost, is recognized by this epoch. The log does
+    /// not store this field.
     pub last_epoch: Option<i16>,
     /// How long a transaction may stay open.
     pub timeout_ms: i32,
@@ -97,8 +103,9 @@ pub struct Transaction {
     pub started_at: WallMillis,
     /// The time of the last change, from which the id's expiration is counted.
     pub updated_at: WallMillis,
-    /// The transaction protocol version of the latest transaction. When the coordinator aborts a transaction on its own, it sets this to
-    /// `V2`, because such an abort bumps the producer epoch, just as the end of a `V2` transaction does.
+    /// The transaction protocol version of the latest transaction. When the coordinator aborts a
+    /// transaction on its own, it sets this to `V2`, because such an abort bumps the producer
+    /// epoch, just as the end of a `V2` transaction does.
     pub version: TxnVersion,
 }
 
@@ -109,8 +116,8 @@ pub enum Step {
     Answer(Answer),
     /// Write the new state, and then answer.
     Write(Transaction, Answer),
-    /// The request must wait for the current transaction to end. Write the new state, if there is one, and handle the request again once
-    /// the transaction's markers are written.
+    /// The request must wait for the current transaction to end. Write the new state, if there is
+    /// one, and handle the request again once the transaction's markers are written.
     Wait(Option<Transaction>),
 }
 
@@ -136,7 +143,8 @@ impl Transaction {
         Ok(Step::Write(first, Answer::Producer(producer)))
     }
 
-    /// Completes a state that was read from the log. The log does not store `last_epoch`, so this derives it from the other fields.
+    /// Completes a state that was read from the log. The log does not store `last_epoch`, so this
+    /// derives it from the other fields.
     #[must_use]
     pub fn restored(mut self) -> Self {
         let has_ended = matches!(self.state, State::Prepare { .. } | State::Complete { .. });
@@ -178,8 +186,8 @@ impl Transaction {
         }
     }
 
-    /// Handles `InitProducerId`. Registers a new producer for the transactional id, or raises the current producer's epoch. An open
-    /// transaction is aborted first.
+    /// Handles `InitProducerId`. Registers a new producer for the transactional id, or raises the
+    /// current producer's epoch. An open transaction is aborted first.
     ///
     /// # Errors
     /// [`TxnError::Fenced`], [`TxnError::NeedsProducerId`].
@@ -239,8 +247,9 @@ impl Transaction {
         version: TxnVersion,
         now: WallMillis,
     ) -> Result<Step, TxnError> {
-        // Wait for the previous transaction's markers before checking the producer id. If that transaction used up the id's epochs, the
-        // client may already have a new id (`next_id`), which becomes valid only once the markers are written.
+        // Wait for the previous transaction's markers before checking the producer id. If that
+        // transaction used up the id's epochs, the client may already have a new id (`next_id`),
+        // which becomes valid only once the markers are written.
         if matches!(self.state, State::Prepare { .. }) {
             return Ok(Step::Wait(None));
         }
@@ -248,8 +257,9 @@ impl Transaction {
         let is_open = self.state == State::Ongoing;
         // With protocol version 2, skip the write if all partitions are already in the transaction.
         //
-        // That would be unsafe with version 1, where consecutive transactions share a producer epoch. A deposed coordinator could mistake
-        // an earlier transaction for the current one. Committing a write proves that this node is still the coordinator.
+        // That would be unsafe with version 1, where consecutive transactions share a producer
+        // epoch. A deposed coordinator could mistake an earlier transaction for the current one.
+        // Committing a write proves that this node is still the coordinator.
         if is_open && version == TxnVersion::V2 && add.partitions.is_subset(&self.partitions) {
             return Ok(Step::Answer(Answer::Done));
         }
@@ -279,7 +289,8 @@ impl Transaction {
     /// Commits or aborts the transaction.
     ///
     /// # Errors
-    /// [`TxnError::WrongProducerId`], [`TxnError::Fenced`], [`TxnError::InvalidState`], [`TxnError::NeedsProducerId`].
+    /// [`TxnError::WrongProducerId`], [`TxnError::Fenced`], [`TxnError::InvalidState`],
+    /// [`TxnError::NeedsProducerId`].
     pub fn end(&self, end: &End, now: WallMillis) -> Result<Step, TxnError> {
         match end.version {
             TxnVersion::V1 => self.end_without_epoch_bump(end, now),
@@ -295,8 +306,9 @@ impl Transaction {
             State::Ongoing => State::Prepare { is_commit },
             _ if self.ended_with_commit() != Some(is_commit) => return Err(TxnError::InvalidState),
             State::Prepare { .. } => return Ok(Step::Wait(None)),
-            // The request looks like a retry, but a deposed coordinator with outdated state could mistake a later transaction's `EndTxn`
-            // for one. So write the unchanged state before answering. The write commits only if this node is still the coordinator.
+            // The request looks like a retry, but a deposed coordinator with outdated state could
+            // mistake a later transaction's `EndTxn` for one. So write the unchanged state before
+            // answering. The write commits only if this node is still the coordinator.
             _ => return Ok(Step::Write(self.clone(), answer)),
         };
         let next = Self {
@@ -336,7 +348,8 @@ impl Transaction {
             return Ok(Step::Wait(None));
         }
         self.check_producer(end.producer)?;
-        // An abort is allowed without an open transaction, because the producer can't know whether a failed `Produce` has opened one.
+        // An abort is allowed without an open transaction, because the producer can't know whether
+        // a failed `Produce` has opened one.
         let is_open = self.state == State::Ongoing;
         if end.is_commit && !is_open {
             return Err(TxnError::InvalidState);
@@ -358,8 +371,9 @@ impl Transaction {
         if told.epoch <= LAST_EPOCH {
             return Ok(Step::Answer(Answer::Producer(told)));
         }
-        // The producer's epochs are used up, but it has no new producer id yet. That happens if the coordinator itself aborted the
-        // transaction, because it has no spare id at such a time. Assign the new id once the markers are written.
+        // The producer's epochs are used up, but it has no new producer id yet. That happens if the
+        // coordinator itself aborted the transaction, because it has no spare id at such a time.
+        // Assign the new id once the markers are written.
         if matches!(self.state, State::Prepare { .. }) {
             return Ok(Step::Wait(None));
         }
@@ -371,7 +385,8 @@ impl Transaction {
         Ok(Step::Write(next, Answer::Producer(producer)))
     }
 
-    /// `Some(true)` if the latest transaction was committed, and `Some(false)` if it was aborted. `None` in `Empty` and `Ongoing`.
+    /// `Some(true)` if the latest transaction was committed, and `Some(false)` if it was aborted.
+    /// `None` in `Empty` and `Ongoing`.
     fn ended_with_commit(&self) -> Option<bool> {
         match self.state {
             State::Prepare { is_commit } | State::Complete { is_commit } => Some(is_commit),
@@ -379,8 +394,9 @@ impl Transaction {
         }
     }
 
-    /// Whether `producer` is the id and epoch that were current just before the last transaction ended. In transaction version 2, ending
-    /// a transaction bumps the epoch. Always false in version 1 (`V1`).
+    /// Whether `producer` is the id and epoch that were current just before the last transaction
+    /// ended. In transaction version 2, ending a transaction bumps the epoch. Always false in
+    /// version 1 (`V1`).
     fn is_producer_before_epoch_bump(&self, producer: Producer) -> bool {
         let was = if self.has_new_producer_id() {
             self.previous_id.map(|id| (id, LAST_EPOCH))
@@ -401,8 +417,9 @@ impl Transaction {
         next
     }
 
-    /// The state in which the coordinator aborts the open transaction on its own initiative. The abort markers are still to be written.
-    /// The producer epoch is raised, which fences the producer.
+    /// The state in which the coordinator aborts the open transaction on its own initiative. The
+    /// abort markers are still to be written. The producer epoch is raised, which fences the
+    /// producer.
     #[must_use]
     pub fn aborted(&self, now: WallMillis) -> Self {
         self.prepare_end_with_epoch_bump(false, now)
@@ -430,8 +447,8 @@ impl Producer {
         Ok(Self { id, epoch: 0 })
     }
 
-    /// Returns `self`, unless its epoch is above `LAST_EPOCH`. In that case, the producer id has run out of epochs, and the result is the
-    /// new id `spare_id` with epoch 0.
+    /// Returns `self`, unless its epoch is above `LAST_EPOCH`. In that case, the producer id has
+    /// run out of epochs, and the result is the new id `spare_id` with epoch 0.
     fn with_new_id_if_epochs_exhausted(self, spare_id: Option<i64>) -> Result<Self, TxnError> {
         if self.epoch <= LAST_EPOCH {
             Ok(self)

@@ -1,4 +1,5 @@
-//! Tests the transaction coordinator's state transitions, and how requests wait for log commits and transaction markers.
+//! Tests the transaction coordinator's state transitions, and how requests wait for log commits and
+//! transaction markers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +25,8 @@ const PID: i64 = 7;
 const SPARE_PID: i64 = 8;
 const TIMEOUT_MS: i32 = 10_000;
 
-/// The coordinator of one `__transaction_state` partition (a shard), with its log and the markers and responses that it has produced.
+/// The coordinator of one `__transaction_state` partition (a shard), with its log and the markers
+/// and responses that it has produced.
 #[derive(Default)]
 struct TestCoordinator {
     shard: Shard,
@@ -114,7 +116,8 @@ impl TestCoordinator {
         self.commit_batches();
     }
 
-    /// Sends a request and returns the response. No markers are written, so a request that waits for markers fails with `Concurrent`.
+    /// Sends a request and returns the response. No markers are written, so a request that waits
+    /// for markers fails with `Concurrent`.
     fn send_and_get_response(&mut self, operation: Operation) -> Response {
         let ask = self.send_request(TRANSACTIONAL_ID, operation);
         self.commit_batches();
@@ -178,7 +181,8 @@ fn end_txn_request(producer: Producer, is_commit: bool, version: TxnVersion) -> 
     })
 }
 
-/// The state of the transactional id at the start of a test case. The setup uses a producer that starts at epoch 5.
+/// The state of the transactional id at the start of a test case. The setup uses a producer that
+/// starts at epoch 5.
 #[derive(Clone, Copy, Debug)]
 enum InitialState {
     Unknown,
@@ -217,7 +221,8 @@ impl InitialState {
     }
 }
 
-/// Invariant C4: a fenced producer cannot change a transaction. The table also covers valid requests and retries.
+/// Invariant C4: a fenced producer cannot change a transaction. The table also covers valid
+/// requests and retries.
 #[test]
 fn c4_each_request_gets_the_expected_response_in_each_state() {
     use InitialState::{Completed, Empty, Ongoing, Prepared, TimedOut, Unknown};
@@ -341,7 +346,8 @@ fn c4_each_request_gets_the_expected_response_in_each_state() {
     }
 }
 
-/// Invariant C3: the coordinator confirms no `EndTxn` and sends no marker before the record with the outcome is committed.
+/// Invariant C3: the coordinator confirms no `EndTxn` and sends no marker before the record with
+/// the outcome is committed.
 #[test]
 fn c3_no_response_or_marker_is_sent_before_the_outcome_is_committed() {
     let mut world = InitialState::Ongoing.build_coordinator();
@@ -530,7 +536,8 @@ fn is_tick_due(world: &TestCoordinator) -> bool {
     world.shard.next_deadline().is_some_and(|at| at <= now)
 }
 
-/// Regression: `Shard::start` set the deadlines of all transactional ids in one call, during which no request could be served.
+/// Regression: `Shard::start` set the deadlines of all transactional ids in one call, during which
+/// no request could be served.
 #[test]
 fn loaded_ids_get_their_deadlines_over_several_ticks() {
     let mut world = coordinator_with_idle_ids(2_000);
@@ -548,8 +555,8 @@ fn loaded_ids_get_their_deadlines_over_several_ticks() {
     assert_eq!(world.shard.id_count(), 0);
 }
 
-/// Regression: a rolling restart can change the `transactional.id.expiration.ms` that is in effect. Transactional ids that the coordinator
-/// had loaded before the change kept their old expiry times.
+/// Regression: a rolling restart can change the `transactional.id.expiration.ms` that is in effect.
+/// Transactional ids that the coordinator had loaded before the change kept their old expiry times.
 #[test]
 fn a_new_expiration_setting_applies_to_ids_that_are_already_idle() {
     let day = Duration::from_hours(24);
@@ -571,8 +578,8 @@ fn a_new_expiration_setting_applies_to_ids_that_are_already_idle() {
     }
 }
 
-/// Regression: the shard expired ids faster than the log committed the tombstones. The tombstones used up the limit on uncommitted
-/// records, so all producers were refused.
+/// Regression: the shard expired ids faster than the log committed the tombstones. The tombstones
+/// used up the limit on uncommitted records, so all producers were refused.
 #[test]
 fn a_mass_expiry_of_ids_does_not_block_producers() {
     let mut world = coordinator_with_idle_ids(21_000);
@@ -648,7 +655,8 @@ fn a_transaction_that_could_not_begin_can_be_aborted_but_a_committed_one_cannot(
     }
 }
 
-/// An overlooked producer was told that its transaction had committed, although the failover had aborted its records.
+/// An overlooked producer was told that its transaction had committed, although the failover had
+/// aborted its records.
 #[test]
 fn x7_a_standby_aborts_open_transactions_and_confirms_no_commit() {
     for is_reloaded in [false, true] {

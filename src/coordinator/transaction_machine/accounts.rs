@@ -1,4 +1,5 @@
-//! Charges the memory of each transactional id to a client, so that the broker can limit the state that clients create (decision 0053).
+//! Charges the memory of each transactional id to a client, so that the broker can limit the state
+//! that clients create (decision 0053).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use crate::Caller;
 use crate::transaction::request::{TransactionalId, TxnError};
 use crate::transaction::state::Transaction;
 
-/// The estimated memory for a transactional id's state, deadline and accounting entry. The id's string is counted separately.
+/// The estimated memory for a transactional id's state, deadline and accounting entry. The id's
+/// string is counted separately.
 const ID_OVERHEAD_BYTES: usize = 550;
 /// A transactional id is held in memory twice: in the map of states, and in the map of deadlines.
 const ID_COPIES_IN_MEMORY: usize = 2;
@@ -30,7 +32,8 @@ impl TransactionMemoryUsage {
         }
     }
 
-    /// Fails with `NoRoom` if creating this transactional id would exceed a limit on the state that clients may create.
+    /// Fails with `NoRoom` if creating this transactional id would exceed a limit on the state that
+    /// clients may create.
     pub(super) fn check_limit_allows_new_id(
         &self,
         id: &str,
@@ -41,7 +44,8 @@ impl TransactionMemoryUsage {
         admitted.map_err(|_| TxnError::NoRoom)
     }
 
-    /// Updates the memory that is charged for the id. `transaction` is `None` if the id does not exist or has expired.
+    /// Updates the memory that is charged for the id. `transaction` is `None` if the id does not
+    /// exist or has expired.
     pub(super) fn update_usage_of_id(
         &mut self,
         id: &TransactionalId,
@@ -59,7 +63,8 @@ impl TransactionMemoryUsage {
         hold.resize(estimate_memory_of_id(id, transaction.partitions.len()));
     }
 
-    /// Counts the memory of the transactional id against the caller's limits, unless it already counts against some client's.
+    /// Counts the memory of the transactional id against the caller's limits, unless it already
+    /// counts against some client's.
     pub(super) fn assign_owner_if_unknown(&mut self, id: &str, caller: &Caller) {
         if let Some(hold) = self.all.get_mut(id).filter(|it| it.is_unknown()) {
             hold.move_to(&caller.memory_account(&self.holdings));

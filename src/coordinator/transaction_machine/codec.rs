@@ -1,4 +1,5 @@
-//! Encodes and decodes the records of `__transaction_state` in Kafka's format (docs/formats/transaction-state.md).
+//! Encodes and decodes the records of `__transaction_state` in Kafka's format
+//! (docs/formats/transaction-state.md).
 
 use std::sync::Arc;
 
@@ -73,8 +74,9 @@ fn to_log_value(transaction: &Transaction) -> TransactionLogValue<'_> {
     }
 }
 
-/// Converts the value of a transaction log record to a `Transaction`. Returns `None` if its state is not in `State::ALL`, such as
-/// Kafka's `Dead`. The caller then treats the record as a tombstone.
+/// Converts the value of a transaction log record to a `Transaction`. Returns `None` if its state
+/// is not in `State::ALL`, such as Kafka's `Dead`. The caller then treats the record as a
+/// tombstone.
 fn from_log_value(value: &TransactionLogValue<'_>) -> Option<Transaction> {
     let given = |id: i64| (id >= 0).then_some(id);
     let topics = value.transaction_partitions.iter().flatten();

@@ -30,7 +30,8 @@ impl AclsImage {
         acls.is_some_and(|acls| acls.binary_search(acl).is_ok())
     }
 
-    /// Returns one list of ACLs for each pattern that matches the resource. Each list is sorted by principal.
+    /// Returns one list of ACLs for each pattern that matches the resource. Each list is sorted by
+    /// principal.
     pub fn covering(&self, kind: ResourceType, name: &str) -> impl Iterator<Item = &[Acl]> {
         let of = |pattern| self.by_pattern.get(&(kind, pattern)).into_iter();
         let literal = of(PatternType::Literal)

@@ -1,7 +1,8 @@
 //! Applies an entry of the quorum's log to an image.
 //!
-//! An entry is rejected as a whole if it is based on another version of the image, or contains an invalid record. All nodes reject the same
-//! entries, because they apply them to the same image (invariant M1).
+//! An entry is rejected as a whole if it is based on another version of the image, or contains an
+//! invalid record. All nodes reject the same entries, because they apply them to the same image
+//! (invariant M1).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use crate::record::{Entry, FEATURE, FEATURE_MAX, Record, Resource};
 use crate::remote::{StoreHistory, TIERING};
 use crate::{ImageVersion, TopicId};
 
-/// Why a record cannot be applied. Except for `Upgrade`, this indicates a bug in the controller that wrote the record.
+/// Why a record cannot be applied. Except for `Upgrade`, this indicates a bug in the controller
+/// that wrote the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The topic does not exist.
@@ -31,7 +33,8 @@ pub enum RecordError {
     /// The broker registration does not exist.
     #[error("unknown broker registration")]
     UnknownBroker,
-    /// The named field has an invalid value, or breaks a rule for a partition's epochs or replica lists (invariants M2 and M3).
+    /// The named field has an invalid value, or breaks a rule for a partition's epochs or replica
+    /// lists (invariants M2 and M3).
     #[error("illegal {0}")]
     Field(&'static str),
     /// This release does not support the feature level, so the node must stop.
@@ -100,10 +103,12 @@ impl MetadataImage {
         }
     }
 
-    /// Applies records in place, without raising the version. The controller uses this to preview records before it proposes them.
+    /// Applies records in place, without raising the version. The controller uses this to preview
+    /// records before it proposes them.
     ///
     /// # Errors
-    /// Returns a [`Rejection`] for an invalid record. The image is then partly updated and must be discarded.
+    /// Returns a [`Rejection`] for an invalid record. The image is then partly updated and must be
+    /// discarded.
     pub fn apply_records(&mut self, records: &[Record]) -> Result<(), Rejection> {
         for (position, record) in records.iter().enumerate() {
             self.apply_record(record)
@@ -403,7 +408,8 @@ impl MetadataImage {
 
 fn affects_brokers_or_acls(record: &Record) -> bool {
     if let Record::Config { key, .. } = record {
-        // `min.insync.replicas` counts as a change to the brokers, because it affects whether a slow or unreachable broker may join an ISR.
+        // `min.insync.replicas` counts as a change to the brokers, because it affects whether a
+        // slow or unreachable broker may join an ISR.
         return key == super::conditions::MIN_INSYNC_REPLICAS_KEY;
     }
     matches!(

@@ -13,9 +13,11 @@ pub enum Assignments {
     /// The broker holds replicas and leads partitions.
     #[default]
     All,
-    /// The broker is drained. It holds replicas, but leads a partition only if no other replica can.
+    /// The broker is drained. It holds replicas, but leads a partition only if no other replica
+    /// can.
     Replicas,
-    /// The broker is being decommissioned. It loses its replicas, and then its vote in the quorum and its registration.
+    /// The broker is being decommissioned. It loses its replicas, and then its vote in the quorum
+    /// and its registration.
     Nothing,
 }
 
@@ -34,8 +36,8 @@ impl Assignments {
 }
 
 impl MetadataImage {
-    /// Returns the broker's `broker.assignments` setting, which says whether it may hold replicas and lead partitions. The broker need not
-    /// be registered.
+    /// Returns the broker's `broker.assignments` setting, which says whether it may hold replicas
+    /// and lead partitions. The broker need not be registered.
     pub fn assignments(&self, broker: BrokerId) -> Assignments {
         let overrides = self.broker_overrides(broker);
         let value = overrides.and_then(|values| values.get(ASSIGNMENTS));

@@ -26,7 +26,8 @@ pub struct FeatureRange {
 pub struct BrokerImage {
     /// The broker's node id.
     pub id: BrokerId,
-    /// Identifies this registration. Requests from an earlier process of the broker carry a lower epoch.
+    /// Identifies this registration. Requests from an earlier process of the broker carry a lower
+    /// epoch.
     pub epoch: BrokerEpoch,
     /// Identifies the process that registered. It changes with every restart.
     pub incarnation: Incarnation,
@@ -40,7 +41,8 @@ pub struct BrokerImage {
     pub directories: Vec<DirectoryId>,
     /// The levels of `ottla.version` that the broker supports.
     pub feature: FeatureRange,
-    /// Whether the broker is fenced. A fenced broker leads no partition, is in no ISR, and is hidden from clients.
+    /// Whether the broker is fenced. A fenced broker leads no partition, is in no ISR, and is
+    /// hidden from clients.
     pub is_fenced: bool,
     /// Whether the broker is in controlled shutdown.
     pub in_controlled_shutdown: bool,
@@ -52,8 +54,9 @@ impl BrokerImage {
         !self.is_fenced && !self.in_controlled_shutdown
     }
 
-    /// Whether the broker can serve a replica in `directory`. `DIRECTORY_UNASSIGNED` counts as online. That is safe, because when any
-    /// directory of a broker fails, the controller marks the broker's unassigned replicas as lost.
+    /// Whether the broker can serve a replica in `directory`. `DIRECTORY_UNASSIGNED` counts as
+    /// online. That is safe, because when any directory of a broker fails, the controller marks the
+    /// broker's unassigned replicas as lost.
     pub fn is_online(&self, directory: DirectoryId) -> bool {
         match Location::of(directory) {
             Location::Unassigned => true,
@@ -64,7 +67,8 @@ impl BrokerImage {
 
     /// The broker's address for `listener`.
     ///
-    /// An empty `listener` selects the first endpoint. Controller-only nodes pass an empty name, as they have no inter-broker listener.
+    /// An empty `listener` selects the first endpoint. Controller-only nodes pass an empty name, as
+    /// they have no inter-broker listener.
     pub fn endpoint(&self, listener: &str) -> Option<&EndpointRecord> {
         self.endpoints
             .iter()
@@ -173,7 +177,8 @@ impl BrokersImage {
         self.digest
     }
 
-    /// Adds or updates a registration, and returns its epoch. `next_epoch` is the lowest epoch that a new registration may have.
+    /// Adds or updates a registration, and returns its epoch. `next_epoch` is the lowest epoch that
+    /// a new registration may have.
     pub(super) fn register(
         &mut self,
         record: &BrokerRegistration,
@@ -218,7 +223,8 @@ impl BrokersImage {
 
     pub(super) fn append_records(&self, records: &mut Vec<Record>) {
         let mut brokers: Vec<&Arc<BrokerImage>> = self.iter().collect();
-        // Emit the records in ascending order of broker epochs, because `register` requires that order when they are applied.
+        // Emit the records in ascending order of broker epochs, because `register` requires that
+        // order when they are applied.
         brokers.sort_by_key(|broker| broker.epoch);
         records.extend(
             brokers

@@ -1,8 +1,8 @@
 //! The part of the image that is built from `Condition` records:
 //!
 //! - The static settings that each node has reported.
-//! - The *sidelined* brokers. They are slow or poorly connected, so the controller keeps them out of leaderships and ISRs where that is
-//!   safe (decision 0044).
+//! - The *sidelined* brokers. They are slow or poorly connected, so the controller keeps them out
+//!   of leaderships and ISRs where that is safe (decision 0044).
 //! - The internal topics that will get more replicas when more brokers join.
 //! - The replication throttles that were set for reassignments.
 //! - The brokers that have synced a coordinators' topic since it began to wait for the disk.
@@ -19,7 +19,8 @@ use crate::{BrokerId, TopicId};
 
 pub(super) const MIN_INSYNC_REPLICAS_KEY: &str = "min.insync.replicas";
 
-/// A health problem of a broker. The controller keeps such a broker out of leaderships and ISRs where that is safe.
+/// A health problem of a broker. The controller keeps such a broker out of leaderships and ISRs
+/// where that is safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Ailment {
@@ -27,11 +28,13 @@ pub enum Ailment {
     Slow,
     /// Other brokers cannot reach this broker.
     Unreachable,
-    /// This broker cannot reach other brokers. If the ISR would be too small without the broker, it stays in the ISR and may lead.
+    /// This broker cannot reach other brokers. If the ISR would be too small without the broker, it
+    /// stays in the ISR and may lead.
     Isolated,
 }
 
-/// A fact that the controller has recorded about a node, a topic or a replication throttle. Added in metadata format version 14.
+/// A fact that the controller has recorded about a node, a topic or a replication throttle. Added
+/// in metadata format version 14.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Condition {
@@ -40,20 +43,24 @@ pub enum Condition {
         node: i32,
         values: Vec<(String, String)>,
     },
-    /// Marks a broker as unhealthy, for the reason `ailment`. The broker is then kept out of leaderships and ISRs wherever that is safe.
-    /// The mark lasts as long as the broker epoch is `epoch`, or until a record with an `ailment` of `None` removes it.
+    /// Marks a broker as unhealthy, for the reason `ailment`. The broker is then kept out of
+    /// leaderships and ISRs wherever that is safe. The mark lasts as long as the broker epoch is
+    /// `epoch`, or until a record with an `ailment` of `None` removes it.
     Sidelined {
         broker: i32,
         epoch: i64,
         ailment: Option<Ailment>,
     },
-    /// Sets whether the controller adds replicas to an internal topic when more brokers join the cluster.
+    /// Sets whether the controller adds replicas to an internal topic when more brokers join the
+    /// cluster.
     Growing { topic: [u8; 16], is_growing: bool },
-    /// Records whether a replication throttle was set for a reassignment. Added in metadata format version 24. The value is boxed so
-    /// that adding this variant did not change the enum's serialized size.
+    /// Records whether a replication throttle was set for a reassignment. Added in metadata format
+    /// version 24. The value is boxed so that adding this variant did not change the enum's
+    /// serialized size.
     MoveThrottle(Box<MoveThrottleChange>),
-    /// The broker has synced all that it has acknowledged in a topic that inherits its durability. Added in metadata format version 25.
-    /// The topic's id is boxed to keep the enum's serialized size.
+    /// The broker has synced all that it has acknowledged in a topic that inherits its durability.
+    /// Added in metadata format version 25. The topic's id is boxed to keep the enum's serialized
+    /// size.
     Synced { topic: Box<[u8; 16]>, broker: i32 },
 }
 
@@ -69,10 +76,11 @@ pub(crate) struct NodeAndTopicStatusImage {
     sidelined: BTreeMap<BrokerId, (i64, Ailment)>,
     growing: BTreeSet<TopicId>,
     pub(super) synced: BTreeSet<(TopicId, BrokerId)>,
-    /// The replication throttles that were set for reassignments. They are hashed separately, not in the `digest` field below.
+    /// The replication throttles that were set for reassignments. They are hashed separately, not
+    /// in the `digest` field below.
     pub(super) throttles: ReassignmentThrottlesImage,
-    /// The hash of the fields other than `throttles`. It is `None` if they are all empty, so that the image then has the same digest
-    /// as in older releases, which lack these fields.
+    /// The hash of the fields other than `throttles`. It is `None` if they are all empty, so that
+    /// the image then has the same digest as in older releases, which lack these fields.
     pub(super) digest: Option<u64>,
 }
 
@@ -184,26 +192,30 @@ impl MetadataImage {
         }
     }
 
-    /// Each node's last reported values for the settings that should be equal on all nodes. Nodes that are down are included.
+    /// Each node's last reported values for the settings that should be equal on all nodes. Nodes
+    /// that are down are included.
     pub fn declared_settings(&self) -> impl Iterator<Item = (BrokerId, &Overrides)> {
         let all = self.conditions.settings.iter();
         all.filter(|(node, _)| self.has_node(**node))
             .map(|(node, values)| (*node, &**values))
     }
 
-    /// The health problem that the controller has recorded for this broker, if any. A restart of the broker clears it.
+    /// The health problem that the controller has recorded for this broker, if any. A restart of
+    /// the broker clears it.
     pub fn ailment(&self, broker: BrokerId) -> Option<Ailment> {
         let (epoch, ailment) = self.conditions.sidelined.get(&broker)?;
         (self.brokers.find(broker)?.epoch.get() == *epoch).then_some(*ailment)
     }
 
-    /// The internal topics to which the controller adds replicas when more brokers join the cluster.
+    /// The internal topics to which the controller adds replicas when more brokers join the
+    /// cluster.
     pub fn growing_topics(&self) -> impl Iterator<Item = TopicId> {
         self.conditions.growing.iter().copied()
     }
 
-    /// Removing slow or unreachable brokers must not shrink an ISR of this topic below this size. The size is `min.insync.replicas`, but at
-    /// least 2. Only dynamic configs count: the topic's own, or else the cluster-wide default.
+    /// Removing slow or unreachable brokers must not shrink an ISR of this topic below this size.
+    /// The size is `min.insync.replicas`, but at least 2. Only dynamic configs count: the topic's
+    /// own, or else the cluster-wide default.
     pub fn isr_floor(&self, topic: TopicId) -> usize {
         let layers = self
             .topic_overrides(topic)
@@ -215,7 +227,8 @@ impl MetadataImage {
         minimum.unwrap_or(0).max(2)
     }
 
-    /// Whether the replica on `broker` must stay out of the ISR even if it has caught up. There are two possible reasons:
+    /// Whether the replica on `broker` must stay out of the ISR even if it has caught up. There are
+    /// two possible reasons:
     ///
     /// - Its disk is full.
     /// - The broker is slow or poorly connected, and the ISR is large enough without it.
@@ -225,8 +238,9 @@ impl MetadataImage {
         partition: &PartitionImage,
         broker: BrokerId,
     ) -> bool {
-        // A replica is spare if the ISR is large enough without it. A replica that a reassignment is adding is never spare, because the
-        // reassignment cannot complete until that replica has joined the ISR.
+        // A replica is spare if the ISR is large enough without it. A replica that a reassignment
+        // is adding is never spare, because the reassignment cannot complete until that replica has
+        // joined the ISR.
         let is_spare = || {
             !partition.isr.contains(&broker)
                 && !partition.adding_replicas.contains(&broker)

@@ -1,4 +1,5 @@
-//! The dynamic configs of each resource. Values are stored as text and are not checked here: the controller has already validated them.
+//! The dynamic configs of each resource. Values are stored as text and are not checked here: the
+//! controller has already validated them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,14 +13,15 @@ use crate::{BrokerId, TopicId};
 /// The dynamic configs of one resource, as a map from keys to normalised values.
 pub type Overrides = BTreeMap<String, String>;
 
-/// The key of the cluster config that holds the cluster id shown to clients. The config exists if the operator chose an id that is not
-/// in Kafka's format. It is written when the cluster is created, and never changes.
+/// The key of the cluster config that holds the cluster id shown to clients. The config exists if
+/// the operator chose an id that is not in Kafka's format. It is written when the cluster is
+/// created, and never changes.
 pub const CLUSTER_ID: &str = "cluster.id";
-/// An internal flag among the cluster's configs. It records that the first administrator was created, so that a restart does not recreate
-/// that user after its deletion.
+/// An internal flag among the cluster's configs. It records that the first administrator was
+/// created, so that a restart does not recreate that user after its deletion.
 pub const HAD_FIRST_ADMINISTRATOR: &str = "cluster.had.first.administrator";
-/// An internal flag among the cluster's configs. It records that the initial users from a node's environment variables were created, so
-/// that a restart does not recreate deleted users.
+/// An internal flag among the cluster's configs. It records that the initial users from a node's
+/// environment variables were created, so that a restart does not recreate deleted users.
 pub const HAD_FIRST_USERS: &str = "cluster.had.first.users";
 
 /// The resource to which a dynamic config applies.
@@ -60,7 +62,8 @@ impl ConfigResource {
     }
 }
 
-/// All dynamic configs. A resource without any is left out, instead of being stored with an empty map.
+/// All dynamic configs. A resource without any is left out, instead of being stored with an empty
+/// map.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ConfigsImage {
     by_resource: CowMap<ConfigResource, Arc<Overrides>>,

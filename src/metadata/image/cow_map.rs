@@ -1,8 +1,9 @@
 //! An ordered map whose clones share their content.
 //!
-//! - The sorted entries are split into chunks. Each chunk is behind an `Arc`, and so is the list of chunks. A clone copies one pointer.
-//! - The first change after a clone copies the list and one chunk. With 100 000 entries this takes microseconds, whereas cloning
-//!   a `BTreeMap` takes milliseconds.
+//! - The sorted entries are split into chunks. Each chunk is behind an `Arc`, and so is the list of
+//!   chunks. A clone copies one pointer.
+//! - The first change after a clone copies the list and one chunk. With 100 000 entries this takes
+//!   microseconds, whereas cloning a `BTreeMap` takes milliseconds.
 //! - No chunk is empty or longer than [`CHUNK_ENTRIES_MAX`].
 
 use std::borrow::Borrow;
@@ -63,7 +64,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         chunk.get(at).map(|(_, value)| value)
     }
 
-    /// A mutable reference to the value of `key`. Copies the value's chunk first if another map shares it.
+    /// A mutable reference to the value of `key`. Copies the value's chunk first if another map
+    /// shares it.
     pub(crate) fn find_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -92,8 +94,9 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
                 chunk.insert(gap, (key, value));
                 self.len += 1;
                 if chunk.len() > CHUNK_ENTRIES_MAX {
-                    // Split the chunk. If the new key went at the chunk's end, leave the left part full instead of halving it. Keys usually
-                    // arrive in ascending order, so that part is unlikely to get more.
+                    // Split the chunk. If the new key went at the chunk's end, leave the left part
+                    // full instead of halving it. Keys usually arrive in ascending order, so that
+                    // part is unlikely to get more.
                     let is_append = gap + 1 == chunk.len();
                     let cut = if is_append {
                         CHUNK_ENTRIES_MAX
@@ -154,8 +157,8 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         chunks.skip(skip).map(|(key, value)| (key, value))
     }
 
-    /// Returns the changes from `self` to `newer`. `is_same` decides whether a value is unchanged. It is not called for entries in chunks
-    /// that both maps share, because those cannot differ.
+    /// Returns the changes from `self` to `newer`. `is_same` decides whether a value is unchanged.
+    /// It is not called for entries in chunks that both maps share, because those cannot differ.
     pub(crate) fn diff<'a>(
         &'a self,
         newer: &'a Self,
@@ -256,7 +259,8 @@ impl<'a, K, V> Cursor<'a, K, V> {
         }
     }
 
-    /// If both cursors are at the start of the same shared chunk, moves both past it and returns true.
+    /// If both cursors are at the start of the same shared chunk, moves both past it and returns
+    /// true.
     fn skip_shared_chunk(&mut self, other: &mut Self) -> bool {
         let (Some(ours), Some(theirs)) =
             (self.chunks.get(self.chunk), other.chunks.get(other.chunk))

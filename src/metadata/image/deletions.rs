@@ -1,11 +1,16 @@
-//! Tracks deleted topics, which the cluster keeps for a while so that they can be restored (decision 0032).
+//! Tracks deleted topics, which the cluster keeps for a while so that they can be restored
+//! (decision 0032).
 //!
-//! A deleted topic is eventually either restored or purged (removed for good). The topic's `Deletion` also stores the transaction markers
-//! that could not be written while the topic was deleted.
+//! A deleted topic is eventually either restored or purged (removed for good). The topic's
+//! `Deletion` also stores the transaction markers that could not be written while the topic was
+//! deleted.
 //!
-//! - A deleted topic is not in `TopicsImage`, so its partitions do not change and its name can be reused. Its configs stay under its id.
-//! - The `Deletion` remains after the topic is restored, because a transaction that was open at the deletion may still be open.
-//! - The `Deletion` also remains after the purge, so a broker that missed the purge can see that the logs may be removed (invariant S11).
+//! - A deleted topic is not in `TopicsImage`, so its partitions do not change and its name can be
+//!   reused. Its configs stay under its id.
+//! - The `Deletion` remains after the topic is restored, because a transaction that was open at the
+//!   deletion may still be open.
+//! - The `Deletion` also remains after the purge, so a broker that missed the purge can see that
+//!   the logs may be removed (invariant S11).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,30 +30,32 @@ pub struct Deletion {
     pub id: TopicId,
     /// The topic's name at the deletion.
     pub name: Arc<str>,
-    /// If this topic has been deleted and restored before, the other names that it had at those deletions. An open transaction may still
-    /// refer to the topic by such a name.
+    /// If this topic has been deleted and restored before, the other names that it had at those
+    /// deletions. An open transaction may still refer to the topic by such a name.
     pub former_names: BTreeSet<Arc<str>>,
     /// When the topic was deleted.
     pub deleted_at: WallMillis,
-    /// The time at which the controller will purge the topic (remove it for good), unless the topic is restored first. If the topic has
-    /// already been purged, this is the time at which that happened.
+    /// The time at which the controller will purge the topic (remove it for good), unless the topic
+    /// is restored first. If the topic has already been purged, this is the time at which that
+    /// happened.
     pub kept_until: WallMillis,
-    /// The lowest broker epoch that was still unassigned when the topic was deleted. A broker with a lower epoch has not restarted
-    /// since the deletion.
+    /// The lowest broker epoch that was still unassigned when the topic was deleted. A broker with
+    /// a lower epoch has not restarted since the deletion.
     pub next_broker_epoch: i64,
-    /// The lowest producer id that was still unallocated when the topic was deleted. It is reset to 0 when the topic is purged, that is,
-    /// permanently removed.
+    /// The lowest producer id that was still unallocated when the topic was deleted. It is reset to
+    /// 0 when the topic is purged, that is, permanently removed.
     pub next_producer_id: i64,
     /// The topic's state at the deletion, or `None` once it is restored or purged.
     pub topic: Option<Arc<TopicImage>>,
-    /// The commit and abort markers that could not be written because the topic was deleted, by producer id. Only a producer's first such
-    /// marker is kept. The value becomes `None` once the marker is written to the restored topic.
+    /// The commit and abort markers that could not be written because the topic was deleted, by
+    /// producer id. Only a producer's first such marker is kept. The value becomes `None` once the
+    /// marker is written to the restored topic.
     pub markers: BTreeMap<i64, Option<DeferredMarker>>,
 }
 
 impl Deletion {
-    /// Whether this producer may have a transaction that is still open in the deleted topic's logs, with no commit or abort recorded in
-    /// `markers`.
+    /// Whether this producer may have a transaction that is still open in the deleted topic's logs,
+    /// with no commit or abort recorded in `markers`.
     pub fn awaits_outcome(&self, producer_id: i64) -> bool {
         (0..self.next_producer_id).contains(&producer_id)
             && !self.markers.contains_key(&producer_id)
@@ -59,8 +66,8 @@ impl Deletion {
         self.markers.get(&producer_id).is_some_and(Option::is_some)
     }
 
-    /// The markers of transactions that ended after the topic's deletion, with their producer ids. Markers that have already been written
-    /// to the restored topic are omitted.
+    /// The markers of transactions that ended after the topic's deletion, with their producer ids.
+    /// Markers that have already been written to the restored topic are omitted.
     pub fn unwritten(&self) -> impl Iterator<Item = (i64, &DeferredMarker)> {
         let markers = self.markers.iter();
         markers.filter_map(|(producer_id, marker)| Some((*producer_id, marker.as_ref()?)))
@@ -107,8 +114,9 @@ impl Deletion {
         digest.finish()
     }
 
-    /// Appends metadata records that rebuild this `Deletion` when they are replayed. Earlier records must have created the topic under the
-    /// name `current`. To rebuild `former_names`, the records delete and restore the topic once for each former name.
+    /// Appends metadata records that rebuild this `Deletion` when they are replayed. Earlier
+    /// records must have created the topic under the name `current`. To rebuild `former_names`, the
+    /// records delete and restore the topic once for each former name.
     fn append_records(&self, current: &str, records: &mut Vec<Record>) {
         let id = self.id.to_bytes();
         let deletion = |name: &str| Record::TopicDeletion {
@@ -162,8 +170,8 @@ impl DeletionsImage {
         self.by_id.iter().map(|(_, deletion)| deletion)
     }
 
-    /// The deletions of all topics that were deleted under this name. That includes a topic that was later restored and deleted again
-    /// under another name.
+    /// The deletions of all topics that were deleted under this name. That includes a topic that
+    /// was later restored and deleted again under another name.
     pub fn named<'a>(
         &'a self,
         name: &Arc<str>,
@@ -182,8 +190,9 @@ impl DeletionsImage {
         self.digest
     }
 
-    /// Records the deletion of a topic. If the topic was deleted and restored before, the new entry replaces the earlier one. It takes
-    /// over the topic's former names, and the transaction markers that have not been written yet.
+    /// Records the deletion of a topic. If the topic was deleted and restored before, the new entry
+    /// replaces the earlier one. It takes over the topic's former names, and the transaction
+    /// markers that have not been written yet.
     pub(super) fn insert(&mut self, mut deletion: Deletion) {
         if let Some(earlier) = self.remove(deletion.id) {
             let unwritten = earlier.unwritten();
@@ -224,8 +233,8 @@ impl DeletionsImage {
         Ok(result)
     }
 
-    /// Appends the records that rebuild `topics` and the deletions. Deleted topics come first, because a live topic may have reused a
-    /// deleted topic's name.
+    /// Appends the records that rebuild `topics` and the deletions. Deleted topics come first,
+    /// because a live topic may have reused a deleted topic's name.
     pub(super) fn append_topic_and_deletion_records(
         &self,
         topics: &TopicsImage,

@@ -1,15 +1,16 @@
-//! A 64-bit hash that is the same in every release and on every platform. It detects diverging nodes, and is not cryptographic.
+//! A 64-bit hash that is the same in every release and on every platform. It detects diverging
+//! nodes, and is not cryptographic.
 //!
-//! A map's digest is the wrapping sum of its items' digests. It is therefore independent of the order of changes, and a change only needs
-//! to hash the affected item.
+//! A map's digest is the wrapping sum of its items' digests. It is therefore independent of the
+//! order of changes, and a change only needs to hash the affected item.
 
 /// Computes the hash of one item of the metadata, such as a partition or an ACL.
 #[derive(Debug)]
 pub(super) struct Digest(u64);
 
 impl Digest {
-    /// Updates `sum`, a sum of record hashes, when one record replaces another. Subtracts the old record's hash, and adds the new
-    /// record's hash. A record that is `None` counts as 0.
+    /// Updates `sum`, a sum of record hashes, when one record replaces another. Subtracts the old
+    /// record's hash, and adds the new record's hash. A record that is `None` counts as 0.
     pub(super) fn hash_sum_after_replacing_record(
         sum: u64,
         old_and_new: [Option<crate::record::Record>; 2],
@@ -24,7 +25,8 @@ impl Digest {
         sum.wrapping_sub(old).wrapping_add(new)
     }
 
-    /// Creates a hasher. `tag` seeds the hash, to distinguish kinds of items such as brokers and ACLs.
+    /// Creates a hasher. `tag` seeds the hash, to distinguish kinds of items such as brokers and
+    /// ACLs.
     pub(super) const fn new(tag: u64) -> Self {
         Self(0x6f74_746c_6121_0000 ^ tag)
     }
@@ -38,7 +40,8 @@ impl Digest {
         self.write_u64(u64::from(word.cast_unsigned()));
     }
 
-    /// Hashes a string together with its length, so that the boundary between adjacent strings affects the digest.
+    /// Hashes a string together with its length, so that the boundary between adjacent strings
+    /// affects the digest.
     pub(super) fn write_str(&mut self, text: &str) {
         self.write_bytes(text.as_bytes());
     }
@@ -68,7 +71,8 @@ impl Digest {
         self.write_u64(u64::from(flag));
     }
 
-    /// Returns the digest. The bits are mixed once more (as in splitmix64), so that similar items do not cancel out in a sum of digests.
+    /// Returns the digest. The bits are mixed once more (as in splitmix64), so that similar items
+    /// do not cancel out in a sum of digests.
     pub(super) const fn finish(self) -> u64 {
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -100,7 +104,8 @@ mod tests {
         assert_ne!(a, b);
     }
 
-    /// Stored snapshots contain digests, so changing the hash function requires a new format version.
+    /// Stored snapshots contain digests, so changing the hash function requires a new format
+    /// version.
     #[test]
     fn a_fixed_input_yields_the_expected_digest() {
         let value = digest_of(|digest| {

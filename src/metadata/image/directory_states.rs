@@ -1,6 +1,8 @@
-//! The data directories that brokers report as full or cordoned, and their effect on replica placement and ISR membership.
+//! The data directories that brokers report as full or cordoned, and their effect on replica
+//! placement and ISR membership.
 //!
-//! A report outlives a restart of its broker, so that a cordoned broker gets no replicas while it is down.
+//! A report outlives a restart of its broker, so that a cordoned broker gets no replicas while it
+//! is down.
 
 use ottla_storage::ids::DirectoryId;
 
@@ -12,10 +14,12 @@ use crate::image::digest::Digest;
 use crate::record::Record;
 use crate::{BrokerId, MetadataImage, PartitionImage};
 
-/// The data directories of one broker that are full or cordoned. Replica placement avoids these directories.
+/// The data directories of one broker that are full or cordoned. Replica placement avoids these
+/// directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DirectoryStates {
-    /// The directories whose disks are full. The replicas in these directories cannot append records.
+    /// The directories whose disks are full. The replicas in these directories cannot append
+    /// records.
     pub full: Vec<DirectoryId>,
     /// The directories listed in `cordoned.log.dirs`. Their existing replicas work as usual.
     pub cordoned: Vec<DirectoryId>,
@@ -61,7 +65,8 @@ pub enum Vacancy {
     Cordoned,
 }
 
-/// The full and cordoned directories of each broker. A broker without such directories has no entry.
+/// The full and cordoned directories of each broker. A broker without such directories has no
+/// entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct DirectoryStatesImage {
     by_broker: CowMap<BrokerId, DirectoryStates>,
@@ -90,8 +95,9 @@ impl DirectoryStatesImage {
         Ok(())
     }
 
-    /// The directory states' part of the image's digest. `None` if no directory is full or cordoned, so that the image then has the
-    /// same digest as in older releases, which have no directory states.
+    /// The directory states' part of the image's digest. `None` if no directory is full or
+    /// cordoned, so that the image then has the same digest as in older releases, which have no
+    /// directory states.
     pub(super) fn digest(&self) -> Option<u64> {
         (self.by_broker.len() > 0).then_some(self.digest)
     }
@@ -126,8 +132,9 @@ impl MetadataImage {
         }
     }
 
-    /// Whether a replica in `directory` is out of disk space. A replica that has no directory yet (`DIRECTORY_UNASSIGNED`) is out of
-    /// space if the broker's directories for new replicas are all full (`Vacancy::Full`).
+    /// Whether a replica in `directory` is out of disk space. A replica that has no directory yet
+    /// (`DIRECTORY_UNASSIGNED`) is out of space if the broker's directories for new replicas are
+    /// all full (`Vacancy::Full`).
     pub fn is_full(&self, broker: BrokerId, directory: Option<DirectoryId>) -> bool {
         if directory == Some(DIRECTORY_UNASSIGNED) {
             return self.vacancy(broker) == Vacancy::Full;
@@ -135,9 +142,11 @@ impl MetadataImage {
         directory.is_some_and(|id| self.directory_states(broker).full.contains(&id))
     }
 
-    /// Whether the broker's replica must stay out of the ISR because its disk is full. In the ISR, the replica would stall the next write.
+    /// Whether the broker's replica must stay out of the ISR because its disk is full. In the ISR,
+    /// the replica would stall the next write.
     ///
-    /// Returns false if writes are blocked anyway: the ISR is below its minimum size, or all its members have full disks too.
+    /// Returns false if writes are blocked anyway: the ISR is below its minimum size, or all its
+    /// members have full disks too.
     pub fn waits_for_room(&self, partition: &PartitionImage, broker: BrokerId) -> bool {
         let is_full = |id: &BrokerId| self.is_full(*id, partition.directory_of(*id));
         let is_below_minimum = !partition.elr.is_empty() || !partition.last_known_elr.is_empty();

@@ -1,6 +1,8 @@
-//! Decides when the coordinators' topics wait for the disk (decision 0059). Pure: it uses no I/O and no clock.
+//! Decides when the coordinators' topics wait for the disk (decision 0059). Pure: it uses no I/O
+//! and no clock.
 //!
-//! Invariant C7: no topic is more durable than the transactions and committed offsets that describe it.
+//! Invariant C7: no topic is more durable than the transactions and committed offsets that describe
+//! it.
 
 use std::sync::Arc;
 
@@ -11,14 +13,16 @@ use crate::{BrokerId, GROUP_TOPIC, TRANSACTION_TOPIC, TopicId, is_internal, sche
 const FLUSH_ON_ACK: &str = "flush.on.ack";
 const FLUSH_MESSAGES: &str = "flush.messages";
 
-/// Whether a topic's own settings make it wait for the disk. Defaults need no check, because the coordinators' topics have them too.
+/// Whether a topic's own settings make it wait for the disk. Defaults need no check, because the
+/// coordinators' topics have them too.
 pub(super) fn requires_durability(settings: &Overrides) -> bool {
     let is = |key, value| settings.get(key).is_some_and(|it| it == value);
     is(FLUSH_ON_ACK, "true") || is(FLUSH_MESSAGES, "1")
 }
 
 impl MetadataImage {
-    /// The coordinators' topics that wait for the disk because a user's topic does. An operator exempts one by setting its `flush.on.ack`.
+    /// The coordinators' topics that wait for the disk because a user's topic does. An operator
+    /// exempts one by setting its `flush.on.ack`.
     pub fn topics_inheriting_durability(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
         let is_needed =
             self.supports(Feature::DurableCoordinators) && self.has_durable_user_topic();

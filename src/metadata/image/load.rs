@@ -1,10 +1,12 @@
-//! Counts each broker's replicas and leaderships, so that handling a heartbeat does not require a scan of all partitions.
+//! Counts each broker's replicas and leaderships, so that handling a heartbeat does not require a
+//! scan of all partitions.
 
 use std::collections::BTreeMap;
 
 use crate::{BrokerId, PartitionImage};
 
-/// Counts one broker's partitions by the broker's role in them. Deleted topics do not count, even while they can be restored.
+/// Counts one broker's partitions by the broker's role in them. Deleted topics do not count, even
+/// while they can be restored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BrokerLoad {
     /// Partitions with a replica on the broker.
@@ -15,16 +17,19 @@ pub struct BrokerLoad {
     pub in_sync: usize,
     /// Partitions that the broker leads.
     pub led: usize,
-    /// Partitions that need a new leader, and for which the broker is a candidate. See [`PartitionImage::awaits`].
+    /// Partitions that need a new leader, and for which the broker is a candidate. See
+    /// [`PartitionImage::awaits`].
     pub awaited: usize,
-    /// The number of the broker's replicas that are out of sync. It excludes the replicas of leaderless partitions, and replicas that a
-    /// reassignment is adding.
+    /// The number of the broker's replicas that are out of sync. It excludes the replicas of
+    /// leaderless partitions, and replicas that a reassignment is adding.
     pub lagging: usize,
-    /// The number of partitions that the broker does not lead, although it is their preferred leader and is in sync.
+    /// The number of partitions that the broker does not lead, although it is their preferred
+    /// leader and is in sync.
     pub displaced: usize,
 }
 
-/// The partition counts of each broker that has a replica. The counts are derived data, so digests and snapshots omit them.
+/// The partition counts of each broker that has a replica. The counts are derived data, so digests
+/// and snapshots omit them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct PartitionCountsByBroker(BTreeMap<BrokerId, BrokerLoad>);
 

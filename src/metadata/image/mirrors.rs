@@ -24,13 +24,14 @@ impl MirrorsImage {
         self.by_name.find(name)
     }
 
-    /// What the mirror remembers from its earlier syncs with the source cluster. Always `None` below feature level 16.
+    /// What the mirror remembers from its earlier syncs with the source cluster. Always `None`
+    /// below feature level 16.
     pub fn history(&self, name: &str) -> Option<&Arc<MirrorHistory>> {
         self.histories.find(name)
     }
 
-    /// Returns the mirror's `Standing`, which says whether the mirror makes this cluster a standby, and what the mirror last saw of its
-    /// source cluster. Always `None` below feature level 20.
+    /// Returns the mirror's `Standing`, which says whether the mirror makes this cluster a standby,
+    /// and what the mirror last saw of its source cluster. Always `None` below feature level 20.
     pub fn standing(&self, name: &str) -> Option<&Arc<Standing>> {
         self.standby_states.find(name)
     }
@@ -39,7 +40,8 @@ impl MirrorsImage {
         self.standby_states.iter()
     }
 
-    /// This cluster's state as a source for the mirrors of other clusters, such as whether it was made read-only.
+    /// This cluster's state as a source for the mirrors of other clusters, such as whether it was
+    /// made read-only.
     pub fn site(&self) -> &Site {
         &self.site
     }
@@ -54,8 +56,8 @@ impl MirrorsImage {
         self.topics.find(&id)
     }
 
-    /// The name of the mirror that writes the topic, or `None` if the topic is not a read-only copy. The name is `NO_MIRROR` while the
-    /// topic is being restored from a backup.
+    /// The name of the mirror that writes the topic, or `None` if the topic is not a read-only
+    /// copy. The name is `NO_MIRROR` while the topic is being restored from a backup.
     pub fn writer_of(&self, id: TopicId) -> Option<&str> {
         Some(&self.topic(id).filter(|it| it.is_read_only())?.mirror)
     }
@@ -72,7 +74,8 @@ impl MirrorsImage {
         own.map(|(id, it)| (*id, it))
     }
 
-    /// A hash of all mirror metadata, or 0 if there is none. The controller uses it to refuse a change that is based on outdated metadata.
+    /// A hash of all mirror metadata, or 0 if there is none. The controller uses it to refuse a
+    /// change that is based on outdated metadata.
     pub const fn revision(&self) -> u64 {
         self.digest
     }
@@ -135,7 +138,8 @@ impl MirrorsImage {
         self.set_own_state_as_mirror_source(&Site::default());
     }
 
-    /// The read-only topics whose mirror no longer exists, each with that mirror's name. The result can include deleted topics.
+    /// The read-only topics whose mirror no longer exists, each with that mirror's name. The result
+    /// can include deleted topics.
     pub fn orphans(&self) -> impl Iterator<Item = (TopicId, &str)> {
         let writers = self.topics.iter().filter(|(_, it)| it.is_read_only());
         writers
@@ -187,7 +191,8 @@ impl Record {
         }
     }
 
-    /// The record that stores what a mirror remembers from its earlier syncs with the source cluster.
+    /// The record that stores what a mirror remembers from its earlier syncs with the source
+    /// cluster.
     pub fn of_mirror_history(name: &str, value: &MirrorHistory) -> Self {
         Self::MirrorHistory {
             name: name.to_owned(),
@@ -195,7 +200,8 @@ impl Record {
         }
     }
 
-    /// The record that stores whether a mirror makes this cluster a standby, and what the mirror last saw of its source cluster.
+    /// The record that stores whether a mirror makes this cluster a standby, and what the mirror
+    /// last saw of its source cluster.
     pub fn of_mirror_standing(name: &str, value: &Standing) -> Self {
         Self::MirrorStanding {
             name: name.to_owned(),

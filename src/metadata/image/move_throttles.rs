@@ -1,4 +1,5 @@
-//! Remembers which replication throttle settings were set for *moves* (reassignments), so that the controller removes only those settings.
+//! Remembers which replication throttle settings were set for *moves* (reassignments), so that the
+//! controller removes only those settings.
 //!
 //! The throttles themselves are Kafka's ordinary configs, which operators and other tools set too.
 
@@ -10,17 +11,19 @@ use super::cow_map::CowMap;
 use super::{Condition, ConfigResource, Digest, MetadataImage, RecordError};
 use crate::record::{Record, Resource};
 
-/// How reassignments have changed one replication throttle setting. The setting is either a rate or a list of throttled replicas.
+/// How reassignments have changed one replication throttle setting. The setting is either a rate or
+/// a list of throttled replicas.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MoveThrottle {
-    /// The value that the setting would have if no reassignment had changed it, or `None` if it would be unset.
+    /// The value that the setting would have if no reassignment had changed it, or `None` if it
+    /// would be unset.
     pub previous: Option<String>,
     /// The value to which the latest reassignment has set this throttle setting.
     pub value: String,
 }
 
-/// Records how reassignments have changed one replication throttle setting (see [`MoveThrottle`]). If `throttle` is `None`, that
-/// information is removed instead.
+/// Records how reassignments have changed one replication throttle setting (see [`MoveThrottle`]).
+/// If `throttle` is `None`, that information is removed instead.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct MoveThrottleChange {
     pub resource: Resource,
@@ -29,8 +32,8 @@ pub struct MoveThrottleChange {
 }
 
 impl MoveThrottle {
-    /// Builds the metadata record that remembers how reassignments have changed the throttle setting `key` of `resource`. If `throttle` is
-    /// `None`, the record removes that information.
+    /// Builds the metadata record that remembers how reassignments have changed the throttle
+    /// setting `key` of `resource`. If `throttle` is `None`, the record removes that information.
     pub fn record(resource: &ConfigResource, key: &str, throttle: Option<Self>) -> Record {
         let change = MoveThrottleChange {
             resource: resource.to_record(),
@@ -40,10 +43,11 @@ impl MoveThrottle {
         Condition::MoveThrottle(Box::new(change)).into()
     }
 
-    /// Returns what the throttle setting should be once the changes made by reassignments are taken out of its `current` value. `None`
-    /// means that the setting should be unset.
+    /// Returns what the throttle setting should be once the changes made by reassignments are taken
+    /// out of its `current` value. `None` means that the setting should be unset.
     ///
-    /// If an operator has set a rate or added a throttled replica in the meantime, that change is preserved.
+    /// If an operator has set a rate or added a throttled replica in the meantime, that change is
+    /// preserved.
     pub fn undone(&self, current: &str) -> Option<String> {
         if current == self.value {
             return self.previous.clone();
@@ -84,7 +88,8 @@ impl ReassignmentThrottlesImage {
         Ok(())
     }
 
-    /// Returns `None` if no throttle is recorded, so that the image's digest matches the digest of older releases.
+    /// Returns `None` if no throttle is recorded, so that the image's digest matches the digest of
+    /// older releases.
     pub(super) fn digest(&self) -> Option<u64> {
         self.by_setting.iter().next().map(|_| self.digest)
     }
@@ -97,7 +102,8 @@ impl ReassignmentThrottlesImage {
 }
 
 impl MetadataImage {
-    /// The throttle settings that reassignments have changed, each as a resource and a config key. The resource may no longer exist.
+    /// The throttle settings that reassignments have changed, each as a resource and a config key.
+    /// The resource may no longer exist.
     pub fn move_throttles(&self) -> impl Iterator<Item = &(ConfigResource, String)> {
         self.conditions
             .throttles

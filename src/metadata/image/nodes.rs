@@ -28,8 +28,8 @@ impl NodesImage {
             .wrapping_add(of(value));
     }
 
-    /// The digest of the `NodeRecord`s, or `None` if there are none. In that case they add nothing to the image's digest, which therefore
-    /// equals the digest that an older release computes.
+    /// The digest of the `NodeRecord`s, or `None` if there are none. In that case they add nothing
+    /// to the image's digest, which therefore equals the digest that an older release computes.
     pub(super) fn digest(&self) -> Option<u64> {
         (self.by_id.len() > 0).then_some(self.digest)
     }
@@ -49,12 +49,14 @@ fn node_digest(node: BrokerId, value: &NodeRecord) -> u64 {
 }
 
 impl MetadataImage {
-    /// The node's stored roles and voter status. `None` if nothing is stored, in which case the defaults apply.
+    /// The node's stored roles and voter status. `None` if nothing is stored, in which case the
+    /// defaults apply.
     pub fn node(&self, node: BrokerId) -> Option<&NodeRecord> {
         self.nodes.by_id.find(&node)
     }
 
-    /// Whether some node is only a controller. The number of voters then says nothing about the number of brokers.
+    /// Whether some node is only a controller. The number of voters then says nothing about the
+    /// number of brokers.
     pub fn has_separate_controllers(&self) -> bool {
         self.nodes().any(|(_, node)| !node.is_broker)
     }

@@ -1,5 +1,6 @@
-//! The metadata of one partition: its replicas, leader, ISR and ELR. A `PartitionChange` must raise the partition epoch (invariant M2),
-//! and must keep the leader and the replica lists consistent (invariant M3).
+//! The metadata of one partition: its replicas, leader, ISR and ELR. A `PartitionChange` must raise
+//! the partition epoch (invariant M2), and must keep the leader and the replica lists consistent
+//! (invariant M3).
 
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use uuid::Uuid;
@@ -10,19 +11,21 @@ use crate::image::digest::Digest;
 use crate::record::{PartitionChange, PartitionState};
 use crate::{BrokerId, PartitionEpoch, PartitionIndex, TopicId};
 
-/// Whether a partition has fewer in-sync replicas than its replication factor. As in Kafka, the replicas that a reassignment is adding
-/// do not count towards the replication factor.
+/// Whether a partition has fewer in-sync replicas than its replication factor. As in Kafka, the
+/// replicas that a reassignment is adding do not count towards the replication factor.
 pub const fn is_under_replicated(in_sync: usize, replicas: usize, adding: usize) -> bool {
     in_sync < replicas.saturating_sub(adding)
 }
 
-/// Whether a leader is still recovering from an unclean election. This is Kafka's `LeaderRecoveryState` (KIP-704).
+/// Whether a leader is still recovering from an unclean election. This is Kafka's
+/// `LeaderRecoveryState` (KIP-704).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecoveryState {
-    /// The leader was elected cleanly, or has reported that it has recovered from an unclean election.
+    /// The leader was elected cleanly, or has reported that it has recovered from an unclean
+    /// election.
     Recovered,
-    /// The leader was elected uncleanly and has not yet reported that it has recovered. Also set while a partition waits for its first
-    /// leader after a recovery of the quorum.
+    /// The leader was elected uncleanly and has not yet reported that it has recovered. Also set
+    /// while a partition waits for its first leader after a recovery of the quorum.
     Recovering,
 }
 
@@ -35,12 +38,15 @@ pub struct PartitionImage {
     pub directories: Vec<DirectoryId>,
     /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
-    /// The eligible leader replicas, which are outside the ISR but have every committed record (KIP-966).
+    /// The eligible leader replicas, which are outside the ISR but have every committed record
+    /// (KIP-966).
     pub elr: Vec<BrokerId>,
-    /// Former ISR or ELR members that may have lost records, for example in an unclean shutdown. The last leader is added when the ISR
-    /// becomes empty. If the ELR is empty too, the controller looks among these replicas for the most complete log.
+    /// Former ISR or ELR members that may have lost records, for example in an unclean shutdown.
+    /// The last leader is added when the ISR becomes empty. If the ELR is empty too, the controller
+    /// looks among these replicas for the most complete log.
     ///
-    /// Below feature level 7, the controller stores only one replica here. A quorum recovery stores the surviving replicas here.
+    /// Below feature level 7, the controller stores only one replica here. A quorum recovery stores
+    /// the surviving replicas here.
     pub last_known_elr: Vec<BrokerId>,
     /// Replicas that a reassignment adds.
     pub adding_replicas: Vec<BrokerId>,
@@ -50,15 +56,18 @@ pub struct PartitionImage {
     pub leader: Option<BrokerId>,
     /// The leader epoch. It also increases when the partition loses its leader.
     pub leader_epoch: LeaderEpoch,
-    /// Increases by one with each `PartitionChange` (invariant M2), so that the controller can refuse requests based on an outdated state.
+    /// Increases by one with each `PartitionChange` (invariant M2), so that the controller can
+    /// refuse requests based on an outdated state.
     pub partition_epoch: PartitionEpoch,
     /// Whether the leader is still recovering from an unclean election.
     pub recovery_state: RecoveryState,
-    /// The leader epoch of the last unclean election that an operator or the topic's setting allowed. A follower may truncate committed
-    /// records only if its log ends in an earlier epoch. Always `None` below feature level 7.
+    /// The leader epoch of the last unclean election that an operator or the topic's setting
+    /// allowed. A follower may truncate committed records only if its log ends in an earlier epoch.
+    /// Always `None` below feature level 7.
     pub unclean_epoch: Option<LeaderEpoch>,
-    /// Whether the controller has asked the leader to hand over its leadership. The election is delayed, so that the followers can first
-    /// fetch every record that the leader has acknowledged.
+    /// Whether the controller has asked the leader to hand over its leadership. The election is
+    /// delayed, so that the followers can first fetch every record that the leader has
+    /// acknowledged.
     pub is_handing_over: bool,
 }
 
@@ -84,15 +93,16 @@ impl PartitionImage {
 
     /// The number of replicas, excluding those that a reassignment is still adding.
     ///
-    /// `min.insync.replicas` is capped at this number. Counting the new replicas would raise the cap, so writes could fail until those
-    /// replicas had caught up.
+    /// `min.insync.replicas` is capped at this number. Counting the new replicas would raise the
+    /// cap, so writes could fail until those replicas had caught up.
     pub const fn settled_count(&self) -> usize {
         self.replicas
             .len()
             .saturating_sub(self.adding_replicas.len())
     }
 
-    /// Whether the ISR is smaller than the replication factor. Replicas that a reassignment is adding do not raise that factor.
+    /// Whether the ISR is smaller than the replication factor. Replicas that a reassignment is
+    /// adding do not raise that factor.
     pub const fn is_under_replicated(&self) -> bool {
         let adding = self.adding_replicas.len();
         is_under_replicated(self.isr.len(), self.replicas.len(), adding)
@@ -184,8 +194,9 @@ impl PartitionImage {
         Ok(next)
     }
 
-    /// Returns a copy that records an unclean election in `leader_epoch`. Fails if `leader_epoch` is above the current leader epoch, or
-    /// is not above the epoch of the previous unclean election.
+    /// Returns a copy that records an unclean election in `leader_epoch`. Fails if `leader_epoch`
+    /// is above the current leader epoch, or is not above the epoch of the previous unclean
+    /// election.
     pub(super) fn with_unclean_election_epoch(
         &self,
         leader_epoch: i32,
@@ -199,8 +210,8 @@ impl PartitionImage {
         })
     }
 
-    /// Returns a copy with `is_handing_over` set to `is_pending`. The flag stays false if the partition has no leader, which can happen
-    /// after a recovery of the quorum.
+    /// Returns a copy with `is_handing_over` set to `is_pending`. The flag stays false if the
+    /// partition has no leader, which can happen after a recovery of the quorum.
     pub(super) fn with_leader_handover_pending(&self, is_pending: bool) -> Self {
         Self {
             is_handing_over: is_pending && self.leader.is_some(),
@@ -208,8 +219,8 @@ impl PartitionImage {
         }
     }
 
-    /// Checks that the ISR and the ELR are disjoint subsets of the replicas, and that the leader is in the ISR (invariant M3). None of
-    /// these lists may contain duplicates.
+    /// Checks that the ISR and the ELR are disjoint subsets of the replicas, and that the leader is
+    /// in the ISR (invariant M3). None of these lists may contain duplicates.
     fn check_invariants(&self) -> Result<(), RecordError> {
         let is_set = |list: &[BrokerId]| {
             list.iter()
@@ -262,19 +273,21 @@ impl PartitionImage {
         digest.write_i32(self.leader_epoch.get());
         digest.write_i32(self.partition_epoch.get());
         digest.write_bool(self.recovery_state == RecoveryState::Recovering);
-        // Hash `unclean_epoch` only if it is set. A partition without it then has the same digest as in older releases and their snapshots.
+        // Hash `unclean_epoch` only if it is set. A partition without it then has the same digest
+        // as in older releases and their snapshots.
         if let Some(epoch) = self.unclean_epoch {
             digest.write_i32(epoch.get());
         }
-        // Hash the handover flag only if it is set, so that other partitions have the same digest as in older releases. The value -1 cannot
-        // be mistaken for the optional epoch above.
+        // Hash the handover flag only if it is set, so that other partitions have the same digest
+        // as in older releases. The value -1 cannot be mistaken for the optional epoch above.
         if self.is_handing_over {
             digest.write_i32(-1);
         }
         digest.finish()
     }
 
-    /// Converts the partition to the form used in records. `unclean_epoch` and `is_handing_over` are stored in separate records.
+    /// Converts the partition to the form used in records. `unclean_epoch` and `is_handing_over`
+    /// are stored in separate records.
     pub fn to_record(&self) -> PartitionState {
         let is_unassigned = self
             .directories

@@ -1,11 +1,16 @@
-//! Builds the image with which the cluster restarts after a quorum recovery, which replaces a lost controller quorum (decision 0036).
+//! Builds the image with which the cluster restarts after a quorum recovery, which replaces a lost
+//! controller quorum (decision 0036).
 //!
-//! The recovery starts from an image that may be outdated. The metadata changes after that image, the *lost history*, are unknown.
+//! The recovery starts from an image that may be outdated. The metadata changes after that image,
+//! the *lost history*, are unknown.
 //!
-//! - The lost history may have used higher epochs and producer ids, so the recovery raises epochs and producer ids by a wide margin.
-//! - The lost history may have changed every ISR, so no partition keeps its leader, ISR or ELR. The replicas on surviving nodes form the
-//!   last known ELR, and the controller elects the replica with the most complete log.
-//! - The feature level rises far enough to lock out releases that cannot tell the recovered cluster from the original cluster.
+//! - The lost history may have used higher epochs and producer ids, so the recovery raises epochs
+//!   and producer ids by a wide margin.
+//! - The lost history may have changed every ISR, so no partition keeps its leader, ISR or ELR. The
+//!   replicas on surviving nodes form the last known ELR, and the controller elects the replica
+//!   with the most complete log.
+//! - The feature level rises far enough to lock out releases that cannot tell the recovered cluster
+//!   from the original cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,12 +26,14 @@ use crate::record::{FEATURE, PartitionState, Record, Resource};
 use crate::remote::GENERATION_MARGIN;
 use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, epochs, is_internal};
 
-/// A recovery of the quorum raises the next broker epoch and the next producer id by at least this much.
+/// A recovery of the quorum raises the next broker epoch and the next producer id by at least this
+/// much.
 pub const COUNTER_MARGIN: i64 = 1_000_000_000;
-/// After a quorum recovery, a deleted topic stays restorable for at least this long. The topic may still be needed: an operator
-/// may have restored it in one of the metadata changes that were lost.
+/// After a quorum recovery, a deleted topic stays restorable for at least this long. The topic may
+/// still be needed: an operator may have restored it in one of the metadata changes that were lost.
 const DELETED_TOPIC_RETENTION_MIN: Duration = Duration::from_hours(30 * 24);
-/// A quorum recovery resolves a name conflict by renaming a topic to `NAME-ID`. `NAME` is cut to this length to leave room for the id.
+/// A quorum recovery resolves a name conflict by renaming a topic to `NAME-ID`. `NAME` is cut to
+/// this length to leave room for the id.
 const TRUNCATED_TOPIC_NAME_LENGTH: usize = 200;
 /// The topic settings under which no record expires or is compacted away.
 pub const KEEPING_SETTINGS: &[(&str, &str)] = &[
@@ -50,7 +57,8 @@ pub struct SurvivingLog {
     pub partition: PartitionIndex,
     /// The last leader epoch in the log, if it is known.
     pub last_epoch: Option<LeaderEpoch>,
-    /// Whether the broker had taken the log out of service, for example to make way for a newer topic with the same name.
+    /// Whether the broker had taken the log out of service, for example to make way for a newer
+    /// topic with the same name.
     pub is_displaced: bool,
 }
 
@@ -61,15 +69,18 @@ pub struct QuorumRecovery {
     pub node: BrokerId,
     /// The nodes that will not come back with their data.
     pub lost: BTreeSet<BrokerId>,
-    /// The logs found on the surviving nodes. The recovery uses them to add replicas, partitions and topics that the old image lacks.
+    /// The logs found on the surviving nodes. The recovery uses them to add replicas, partitions
+    /// and topics that the old image lacks.
     pub logs: Vec<SurvivingLog>,
-    /// The internal topics and their partition counts. A count must not change, because it determines which partition holds a group or
-    /// a transactional id.
+    /// The internal topics and their partition counts. A count must not change, because it
+    /// determines which partition holds a group or a transactional id.
     pub internal_topics: Vec<(&'static str, i32)>,
-    /// The sequence number of this quorum recovery. It keeps the new epochs above those that earlier recoveries assigned.
+    /// The sequence number of this quorum recovery. It keeps the new epochs above those that
+    /// earlier recoveries assigned.
     pub generation: u16,
-    /// Whether the recovery turns off retention and compaction ([`KEEPING_SETTINGS`]) for the topics in the metadata that it starts from.
-    /// Internal topics and the schema registry's topic are exempt, because they must stay compacted.
+    /// Whether the recovery turns off retention and compaction ([`KEEPING_SETTINGS`]) for the
+    /// topics in the metadata that it starts from. Internal topics and the schema registry's topic
+    /// are exempt, because they must stay compacted.
     pub keeps_records: bool,
     /// The time of the recovery.
     pub now: WallMillis,
@@ -85,7 +96,8 @@ impl MetadataImage {
         topic.map(AsRef::as_ref)
     }
 
-    /// The brokers that an earlier recovery of the quorum declared lost, and that have not registered since.
+    /// The brokers that an earlier recovery of the quorum declared lost, and that have not
+    /// registered since.
     pub fn lost_brokers(&self) -> impl Iterator<Item = BrokerId> {
         let lost = self
             .brokers
@@ -94,8 +106,8 @@ impl MetadataImage {
         lost.map(|broker| broker.id)
     }
 
-    /// Whether the quorum was ever recovered. The next broker epoch reveals this: a recovery raises it by at least `COUNTER_MARGIN`,
-    /// which is more than broker registrations ever add up to.
+    /// Whether the quorum was ever recovered. The next broker epoch reveals this: a recovery raises
+    /// it by at least `COUNTER_MARGIN`, which is more than broker registrations ever add up to.
     pub const fn is_recovered(&self) -> bool {
         self.next_broker_epoch.get() >= COUNTER_MARGIN
     }
@@ -103,7 +115,8 @@ impl MetadataImage {
     /// Returns the first image of the recovered cluster.
     ///
     /// # Errors
-    /// Fails if the resulting records are invalid, for example because raising a leader epoch or a partition epoch overflows.
+    /// Fails if the resulting records are invalid, for example because raising a leader epoch or a
+    /// partition epoch overflows.
     pub fn recovered(&self, recovery: &QuorumRecovery) -> Result<Self, Rejection> {
         let mut logs: BTreeMap<TopicId, LogsByPartition<'_>> = BTreeMap::new();
         for log in recovery.logs.iter().filter(|it| !self.is_purged(it.topic)) {
@@ -166,11 +179,12 @@ impl MetadataImage {
                 owners.contains(id),
             ))?;
         }
-        // An earlier recovery may have started from the same image. Derive the next broker epoch and producer id from the clock, so that
-        // this recovery does not reuse the earlier recovery's values.
+        // An earlier recovery may have started from the same image. Derive the next broker epoch
+        // and producer id from the clock, so that this recovery does not reuse the earlier
+        // recovery's values.
         let clock = recovery.now.as_millis().saturating_mul(1000);
-        // Stay above the values of earlier recoveries too. Each of them may have put the broker epoch and the producer id a further
-        // `COUNTER_MARGIN` ahead of the clock.
+        // Stay above the values of earlier recoveries too. Each of them may have put the broker
+        // epoch and the producer id a further `COUNTER_MARGIN` ahead of the clock.
         let lead = i64::from(recovery.generation.saturating_sub(1)) * COUNTER_MARGIN;
         let floor = clock.saturating_add(lead);
         let jump = |counter: i64| counter.max(floor).saturating_add(COUNTER_MARGIN);
@@ -189,8 +203,8 @@ impl QuorumRecovery {
         BrokerId::from_wire(node).is_some_and(|node| self.lost.contains(&node))
     }
 
-    /// Adjusts a record of the old image for the recovered cluster. Partition records are handled by `prepare_partition_for_new_election`
-    /// instead.
+    /// Adjusts a record of the old image for the recovered cluster. Partition records are handled
+    /// by `prepare_partition_for_new_election` instead.
     fn adapt_record_to_recovered_cluster(&self, record: &mut Record) {
         match record {
             Record::BrokerRegistration(registration) => {
@@ -215,8 +229,9 @@ impl QuorumRecovery {
                 value.is_controller = true;
             }
             Record::StoreHistory(history) => history.stamp = None,
-            // `is_held` stops the deletion of unreferenced objects in the object store. An object may be unreferenced only because the
-            // metadata about its upload was lost, and it may hold the last copy of its records.
+            // `is_held` stops the deletion of unreferenced objects in the object store. An object
+            // may be unreferenced only because the metadata about its upload was lost, and it may
+            // hold the last copy of its records.
             Record::RemoteStore(store) => {
                 store.is_held = true;
                 store.generation += GENERATION_MARGIN * u64::from(self.generation.max(1));
@@ -225,8 +240,8 @@ impl QuorumRecovery {
         }
     }
 
-    /// Adds the nodes that hold `logs` as replicas, raises the epochs, and clears the leader, ISR and ELR. The controller then elects the
-    /// replica with the most complete log.
+    /// Adds the nodes that hold `logs` as replicas, raises the epochs, and clears the leader, ISR
+    /// and ELR. The controller then elects the replica with the most complete log.
     fn prepare_partition_for_new_election(
         &self,
         state: &mut PartitionState,
@@ -267,8 +282,9 @@ impl QuorumRecovery {
         state.recovering = true;
     }
 
-    /// Returns the records that create a topic's partitions, from index `first` up to the highest partition that has a log in `logs`. More
-    /// partitions are added if the topic would otherwise have fewer than `count_min`. Returns nothing if `logs` is empty.
+    /// Returns the records that create a topic's partitions, from index `first` up to the highest
+    /// partition that has a log in `logs`. More partitions are added if the topic would otherwise
+    /// have fewer than `count_min`. Returns nothing if `logs` is empty.
     ///
     /// A partition that has no log gets the same replicas as the highest partition in `logs`.
     fn new_partition_records(
@@ -296,8 +312,9 @@ impl QuorumRecovery {
         partitions.collect()
     }
 
-    /// Returns the records that create a topic which has logs on disk but is missing from the old metadata image.
-    /// The topic's settings are lost, so it gets safe ones: an internal topic is compacted, and any other topic has unlimited retention.
+    /// Returns the records that create a topic which has logs on disk but is missing from the old
+    /// metadata image. The topic's settings are lost, so it gets safe ones: an internal topic is
+    /// compacted, and any other topic has unlimited retention.
     fn new_topic_records(
         &self,
         image: &MetadataImage,
@@ -329,8 +346,9 @@ impl QuorumRecovery {
     }
 }
 
-/// Takes the topic's name from the directory name of one of its logs. Prefers a log that its broker was still using, because the
-/// directory of a log that was taken out of service may have an outdated or truncated name.
+/// Takes the topic's name from the directory name of one of its logs. Prefers a log that its broker
+/// was still using, because the directory of a log that was taken out of service may have an
+/// outdated or truncated name.
 fn topic_name_from_logs<'a>(logs: &LogsByPartition<'a>) -> &'a str {
     let named = logs.values().flatten().min_by_key(|log| log.is_displaced);
     named.map_or("", |&log| log.name.as_str())
@@ -338,8 +356,9 @@ fn topic_name_from_logs<'a>(logs: &LogsByPartition<'a>) -> &'a str {
 
 /// Selects which of the `unknown` topics, which have logs but no metadata, may keep their names.
 ///
-/// If several topics share a name, a topic is ruled out if a broker had taken any of its logs out of service (`is_displaced`). If exactly
-/// one topic remains, it keeps the name. Otherwise none does, because a wrong guess would serve a deleted topic's records to clients.
+/// If several topics share a name, a topic is ruled out if a broker had taken any of its logs out
+/// of service (`is_displaced`). If exactly one topic remains, it keeps the name. Otherwise none
+/// does, because a wrong guess would serve a deleted topic's records to clients.
 fn topics_with_unambiguous_names(
     unknown: &BTreeMap<TopicId, LogsByPartition<'_>>,
 ) -> BTreeSet<TopicId> {

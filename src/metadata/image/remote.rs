@@ -50,7 +50,8 @@ impl MetadataImage {
                 .is_some_and(|it| !crate::is_internal(it.name()))
     }
 
-    /// The topics that are being restored from a backup. [`MirroredTopic::complete_at`] holds the timestamp that identifies the backup.
+    /// The topics that are being restored from a backup. [`MirroredTopic::complete_at`] holds the
+    /// timestamp that identifies the backup.
     pub fn restoring_topics(
         &self,
     ) -> impl Iterator<Item = (&Arc<super::TopicImage>, &Arc<MirroredTopic>)> {
@@ -66,15 +67,17 @@ impl MetadataImage {
         self.mirrors().writer_of(topic) == Some(NO_MIRROR)
     }
 
-    /// Whether the topic is being restored from a backup, and the consumer groups' committed offsets for it have yet to be restored.
-    /// The restore copies the topic's records only after those offsets.
+    /// Whether the topic is being restored from a backup, and the consumer groups' committed
+    /// offsets for it have yet to be restored. The restore copies the topic's records only after
+    /// those offsets.
     pub fn awaits_positions(&self, topic: TopicId) -> bool {
         let state = self.mirrors().topic(topic);
         state.is_some_and(|it| it.mirror == NO_MIRROR && matches!(it.phase, Phase::Frozen(_)))
     }
 
-    /// Whether the object store may hold uploads of this partition that are missing from the metadata. That is possible after a quorum
-    /// recovery, until a leader has compared the partition's remote log with the store.
+    /// Whether the object store may hold uploads of this partition that are missing from the
+    /// metadata. That is possible after a quorum recovery, until a leader has compared the
+    /// partition's remote log with the store.
     pub fn may_have_forgotten_uploads(&self, topic: TopicId, index: PartitionIndex) -> bool {
         let partition = self
             .existing_or_kept(topic)
@@ -99,7 +102,8 @@ impl RemoteImage {
         &self.history
     }
 
-    /// Whether a clone of this cluster has already uploaded records at the offsets that this partition would write next.
+    /// Whether a clone of this cluster has already uploaded records at the offsets that this
+    /// partition would write next.
     pub fn is_overtaken(&self, topic: TopicId, partition: PartitionIndex) -> bool {
         self.history
             .overtaken
@@ -107,15 +111,17 @@ impl RemoteImage {
             .is_ok()
     }
 
-    /// The metadata about a tiered partition's records in the object store. `None` until records are first uploaded or deleted.
+    /// The metadata about a tiered partition's records in the object store. `None` until records
+    /// are first uploaded or deleted.
     pub fn log(&self, topic: TopicId, partition: PartitionIndex) -> Option<&RemoteLog> {
         self.logs.find(&(topic, partition)).map(AsRef::as_ref)
     }
 
-    /// Returns the log start offset that clients see: the start of the partition's remote log if it has one, and otherwise `local`, the
-    /// start of the local log.
+    /// Returns the log start offset that clients see: the start of the partition's remote log if it
+    /// has one, and otherwise `local`, the start of the local log.
     ///
-    /// The remote log takes precedence because the local log may lack older records, or may still hold deleted ones.
+    /// The remote log takes precedence because the local log may lack older records, or may still
+    /// hold deleted ones.
     pub fn visible_start(&self, topic: TopicId, index: PartitionIndex, local: Offset) -> Offset {
         let remote = self.log(topic, index);
         remote
@@ -143,7 +149,8 @@ impl RemoteImage {
         self.bytes
     }
 
-    /// In a cluster that was restored from a backup: how many bytes of remote logs are still under the original cluster's store prefix.
+    /// In a cluster that was restored from a backup: how many bytes of remote logs are still under
+    /// the original cluster's store prefix.
     pub const fn inherited_bytes(&self) -> u64 {
         self.inherited_bytes
     }

@@ -1,5 +1,5 @@
-//! Tests of the metadata image: applying entries, digests, snapshots and deltas. They check invariants M1 to M3 of
-//! docs/internals/invariants.md.
+//! Tests of the metadata image: applying entries, digests, snapshots and deltas. They check
+//! invariants M1 to M3 of docs/internals/invariants.md.
 
 use proptest::prelude::*;
 
@@ -11,7 +11,8 @@ use crate::record::{
 use crate::record::{FEATURE_MAX, REPAIR_SINCE};
 use crate::{PartitionIndex, snapshot};
 
-/// Generates records from a small set of ids and names, so that both valid and invalid records are common.
+/// Generates records from a small set of ids and names, so that both valid and invalid records are
+/// common.
 pub(crate) fn arbitrary_record() -> impl Strategy<Value = Record> {
     let id = || (1_u8..6).prop_map(|n| [n; 16]);
     let brokers = || prop::collection::vec(0_i32..4, 0..4);
@@ -150,8 +151,8 @@ fn drop_records_that_reuse_topic_ids(
     log
 }
 
-/// Applies a log and returns the image at every step. Each entry is `(is_current, records)`. If `is_current` is false, the entry gets
-/// a wrong image version, so that it is rejected as stale.
+/// Applies a log and returns the image at every step. Each entry is `(is_current, records)`. If
+/// `is_current` is false, the entry gets a wrong image version, so that it is rejected as stale.
 fn replay_log(log: &[(bool, Vec<Record>)]) -> Vec<MetadataImage> {
     let mut images = vec![MetadataImage::default()];
     for (is_current, records) in log {
@@ -185,8 +186,8 @@ fn digest_from_scratch(image: &MetadataImage) -> u64 {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
-    /// Invariant M1: equal logs produce equal digests, the incremental digest equals one computed from scratch, and different versions have
-    /// different digests.
+    /// Invariant M1: equal logs produce equal digests, the incremental digest equals one computed
+    /// from scratch, and different versions have different digests.
     #[test]
     fn the_incremental_digest_equals_a_digest_computed_from_scratch(log in arbitrary_log()) {
         let images = replay_log(&log);
@@ -197,13 +198,15 @@ proptest! {
             prop_assert_eq!(image.digest(), digest_from_scratch(image));
         }
         for pair in images.windows(2) {
-            // An applied entry changes both the version and the digest. A rejected entry changes neither.
+            // An applied entry changes both the version and the digest. A rejected entry changes
+            // neither.
             let is_same_version = pair[0].version() == pair[1].version();
             prop_assert_eq!(pair[0].digest() == pair[1].digest(), is_same_version);
         }
     }
 
-    /// Each broker's replica and leader counts are updated incrementally. They must equal the counts from a scan of all partitions.
+    /// Each broker's replica and leader counts are updated incrementally. They must equal the
+    /// counts from a scan of all partitions.
     #[test]
     fn broker_loads_match_a_scan_of_all_partitions(log in arbitrary_log()) {
         for image in replay_log(&log) {
@@ -241,7 +244,8 @@ proptest! {
         prop_assert_eq!(loaded.brokers_and_acls_version(), last.version());
     }
 
-    /// Invariant M1: equal images produce equal snapshots, and decoding a snapshot returns the original image.
+    /// Invariant M1: equal images produce equal snapshots, and decoding a snapshot returns the
+    /// original image.
     #[test]
     fn an_image_round_trips_through_a_snapshot(log in arbitrary_log()) {
         let images = replay_log(&log);
@@ -253,8 +257,8 @@ proptest! {
         prop_assert_eq!(snapshot::encode(&loaded).unwrap(), bytes);
     }
 
-    /// Invariants M2 and M3: every change raises the partition epoch, and the leader and replica lists stay consistent. A rejected entry
-    /// changes only the count of rejections.
+    /// Invariants M2 and M3: every change raises the partition epoch, and the leader and replica
+    /// lists stay consistent. A rejected entry changes only the count of rejections.
     #[test]
     fn every_image_keeps_the_invariants(log in arbitrary_log()) {
         let images = replay_log(&log);
@@ -283,7 +287,8 @@ proptest! {
         }
     }
 
-    /// The delta from an earlier image to the last image reports the changed topics, partitions, topic configs and brokers.
+    /// The delta from an earlier image to the last image reports the changed topics, partitions,
+    /// topic configs and brokers.
     #[test]
     fn applying_a_delta_yields_the_newer_image(log in arbitrary_log(), from in any::<prop::sample::Index>()) {
         let images = replay_log(&log);
@@ -415,8 +420,8 @@ fn an_unsupported_feature_level_has_its_own_error() {
     assert!(upgrade.to_string().contains("upgrade me"));
 }
 
-/// Invariant M1: replaying a log always produces the same image, including the order of its contents. Otherwise nodes could diverge
-/// unnoticed.
+/// Invariant M1: replaying a log always produces the same image, including the order of its
+/// contents. Otherwise nodes could diverge unnoticed.
 #[test]
 fn every_replay_of_a_log_yields_the_same_image() {
     let registration = |broker: u8| BrokerRegistration {
@@ -483,8 +488,9 @@ fn a_snapshot_uses_the_format_version_of_the_feature_level() {
     assert_eq!(loaded.group_overrides("g"), image.group_overrides("g"));
 }
 
-/// Invariant M1: a snapshot preserves the leader epoch at which an unclean election happened. Lowering the feature level removes that
-/// epoch from the metadata image, because the image must equal the one that an older release would build.
+/// Invariant M1: a snapshot preserves the leader epoch at which an unclean election happened.
+/// Lowering the feature level removes that epoch from the metadata image, because the image must
+/// equal the one that an older release would build.
 #[test]
 fn the_epoch_of_an_unclean_election_survives_a_snapshot_but_not_a_downgrade() {
     let level = |level| Record::FeatureLevel {

@@ -45,7 +45,8 @@ impl TopicImage {
             .map(|(index, partition)| (*index, partition))
     }
 
-    /// The number of replicas of the first partition, excluding any that a reassignment is still adding.
+    /// The number of replicas of the first partition, excluding any that a reassignment is still
+    /// adding.
     pub fn replication_factor(&self) -> usize {
         self.partitions
             .find(&PartitionIndex::ZERO)
@@ -105,15 +106,16 @@ impl TopicImage {
 pub struct TopicsImage {
     by_id: CowMap<TopicId, Arc<TopicImage>>,
     by_name: CowMap<Arc<str>, TopicId>,
-    /// An index for finding topic names that collide because they differ only in '.' versus '_'. It holds `(squashed_name(name), name)` for
-    /// every topic whose name contains either character.
+    /// An index for finding topic names that collide because they differ only in '.' versus '_'. It
+    /// holds `(squashed_name(name), name)` for every topic whose name contains either character.
     squashed: CowMap<(Arc<str>, Arc<str>), ()>,
     partition_count: usize,
     loads: PartitionCountsByBroker,
     digest: u64,
 }
 
-/// Replaces '.' with '_'. Topic names must be unique in this form, because older tools treat the two characters alike in metric names.
+/// Replaces '.' with '_'. Topic names must be unique in this form, because older tools treat the
+/// two characters alike in metric names.
 pub fn squashed_name(name: &str) -> String {
     name.replace('.', "_")
 }
@@ -288,7 +290,8 @@ impl TopicsImage {
         })
     }
 
-    /// Cancels the pending leadership handovers of a topic that is being deleted. No broker would complete a handover of a deleted topic.
+    /// Cancels the pending leadership handovers of a topic that is being deleted. No broker would
+    /// complete a handover of a deleted topic.
     pub(super) fn cancel_leader_handovers(&mut self, id: TopicId) -> Result<(), RecordError> {
         let topic = self.by_id(id).ok_or(RecordError::UnknownTopic)?;
         let handing_over = topic.partitions().filter(|(_, it)| it.is_handing_over);
@@ -299,7 +302,8 @@ impl TopicsImage {
         Ok(())
     }
 
-    /// Clears `unclean_epoch` in every partition, for a downgrade to a feature level that cannot store that field.
+    /// Clears `unclean_epoch` in every partition, for a downgrade to a feature level that cannot
+    /// store that field.
     pub(super) fn clear_unclean_election_epochs(&mut self) -> Result<(), RecordError> {
         let before = self.clone();
         for topic in before.iter() {

@@ -1,4 +1,5 @@
-//! The users that log in with a password. One of them may be the *first administrator*, a super user created from the nodes' settings.
+//! The users that log in with a password. One of them may be the *first administrator*, a super
+//! user created from the nodes' settings.
 
 use std::sync::Arc;
 
@@ -17,7 +18,8 @@ pub struct UsersImage {
 }
 
 impl MetadataImage {
-    /// Returns why `user` must not be created as the cluster's first administrator, or `None` if the user may be created.
+    /// Returns why `user` must not be created as the cluster's first administrator, or `None` if
+    /// the user may be created.
     pub fn obstacle_to_administrator(&self, user: &str) -> Option<&'static str> {
         let users = self.users();
         if users.administrator().is_some() {
@@ -35,8 +37,9 @@ impl MetadataImage {
         {
             return Some("an ordinary user has that name");
         }
-        // Refuse if the cluster has ACLs, because an operator then already manages access. Otherwise a node whose configuration still
-        // names a first administrator could add a super user to this cluster.
+        // Refuse if the cluster has ACLs, because an operator then already manages access.
+        // Otherwise a node whose configuration still names a first administrator could add a super
+        // user to this cluster.
         if self.acls().iter().next().is_some() {
             return Some("the cluster already has users and ACLs");
         }
@@ -59,7 +62,8 @@ impl UsersImage {
         self.credentials.len() == 0
     }
 
-    /// The administrator that was created from the nodes' settings. This user is a super user until it is deleted.
+    /// The administrator that was created from the nodes' settings. This user is a super user until
+    /// it is deleted.
     pub fn administrator(&self) -> Option<&str> {
         self.administrator.as_deref()
     }
@@ -96,7 +100,8 @@ impl UsersImage {
     }
 }
 
-/// Hashes a SCRAM credential for the metadata digest. The secret keys are left out, because digests appear in dumps and logs.
+/// Hashes a SCRAM credential for the metadata digest. The secret keys are left out, because digests
+/// appear in dumps and logs.
 fn credential_digest(user: &str, hash: ScramHash, credential: &Credential) -> u64 {
     let mut digest = Digest::new(6);
     digest.write_str(user);

@@ -1,4 +1,5 @@
-//! Computes the effects of a mirror change on the cluster. The controller, the audit log and dry runs all use these functions.
+//! Computes the effects of a mirror change on the cluster. The controller, the audit log and dry
+//! runs all use these functions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +8,8 @@ use crate::record::Record;
 use crate::{MetadataImage, TopicId};
 
 impl Mirror {
-    /// The records that update the cluster's ACLs and quotas when `self` becomes the new state of the mirror `name`.
+    /// The records that update the cluster's ACLs and quotas when `self` becomes the new state of
+    /// the mirror `name`.
     pub fn access_records(&self, name: &str, image: &MetadataImage) -> Vec<Record> {
         let mut records = Vec::new();
         // After a promotion, the mirror no longer manages the ACLs and quotas that it copied.
@@ -54,8 +56,8 @@ impl Mirror {
                 }
             }
             for ((entity, key), value) in before {
-                // This quota was copied earlier, but is no longer among the source's quotas. Remove it, unless an operator has changed it
-                // here.
+                // This quota was copied earlier, but is no longer among the source's quotas. Remove
+                // it, unless an operator has changed it here.
                 if image.quotas().find(entity.clone(), key) == Some(value) {
                     records.push(Record::Quota {
                         entity: entity.clone(),
@@ -70,7 +72,8 @@ impl Mirror {
 }
 
 impl MirrorChange {
-    /// Whether, after this change, the mirror `name` makes this cluster a standby (an exact, read-only copy of the source cluster).
+    /// Whether, after this change, the mirror `name` makes this cluster a standby (an exact,
+    /// read-only copy of the source cluster).
     fn is_standby_after_this_change(&self, name: &str, image: &MetadataImage) -> bool {
         match &self.standby.standing {
             Some(standing) => standing.is_standby,
@@ -78,10 +81,12 @@ impl MirrorChange {
         }
     }
 
-    /// The ACL and quota records that result from this change to the mirror `name`. If this cluster is a standby (an exact copy of the
-    /// source), the result also has the records that copy the source's users and schema registry setting.
+    /// The ACL and quota records that result from this change to the mirror `name`. If this cluster
+    /// is a standby (an exact copy of the source), the result also has the records that copy the
+    /// source's users and schema registry setting.
     pub fn access_records(&self, name: &str, image: &MetadataImage) -> Vec<Record> {
-        // For a standby (an exact copy of the source cluster), the broker has already computed the records and put them into the change.
+        // For a standby (an exact copy of the source cluster), the broker has already computed the
+        // records and put them into the change.
         if self.is_standby_after_this_change(name, image) {
             return self.standby.facts.clone();
         }
@@ -91,13 +96,15 @@ impl MirrorChange {
         }
     }
 
-    /// Whether the topics that this change deletes were deleted at the source, so that they need no protection here. A change that removes
-    /// anything else also stores the mirror or its standby state, or creates the topics anew.
+    /// Whether the topics that this change deletes were deleted at the source, so that they need no
+    /// protection here. A change that removes anything else also stores the mirror or its standby
+    /// state, or creates the topics anew.
     pub fn follows_deletions(&self) -> bool {
         self.mirror.is_none() && self.standby.standing.is_none() && self.topics.is_empty()
     }
 
-    /// Describes what this change to the mirror `name` does, as `(resource, effect)` pairs such as `("Topic:orders", "promote")`.
+    /// Describes what this change to the mirror `name` does, as `(resource, effect)` pairs such as
+    /// `("Topic:orders", "promote")`.
     pub fn effects(&self, name: &str, image: &MetadataImage) -> Vec<(String, String)> {
         let topic = |id: &[u8; 16]| image.topics().by_id(TopicId::from_wire(*id)?);
         let mut effects = Vec::new();

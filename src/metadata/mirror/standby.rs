@@ -1,7 +1,8 @@
-//! The metadata of a standby cluster and of its source cluster (decision 0052). A *standby* is a cluster that a mirror keeps as an exact,
-//! read-only copy of the source.
+//! The metadata of a standby cluster and of its source cluster (decision 0052). A *standby* is a
+//! cluster that a mirror keeps as an exact, read-only copy of the source.
 //!
-//! Do not reorder the fields of [`Site`], [`Standing`] or their parts, because they belong to format version 20 of the metadata.
+//! Do not reorder the fields of [`Site`], [`Standing`] or their parts, because they belong to
+//! format version 20 of the metadata.
 
 use std::fmt;
 
@@ -11,31 +12,38 @@ use super::MirrorState;
 use crate::MetadataImage;
 use crate::record::{Record, Resource};
 
-/// The `scope` with which a `DescribeMirrors` request asks for a summary of the cluster, including its topics and users.
-/// For this scope and for `USERS_SCOPE`, the response depends on the caller's principal.
+/// The `scope` with which a `DescribeMirrors` request asks for a summary of the cluster, including
+/// its topics and users. For this scope and for `USERS_SCOPE`, the response depends on the caller's
+/// principal.
 pub const INVENTORY_SCOPE: i8 = 4;
 pub const USERS_SCOPE: i8 = 5;
 
 /// The state that this cluster keeps because other clusters may mirror it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Site {
-    /// A random id with which mirrors detect that this cluster was recreated. It is generated when a mirror first asks for it.
+    /// A random id with which mirrors detect that this cluster was recreated. It is generated when
+    /// a mirror first asks for it.
     pub incarnation: Option<[u8; 16]>,
-    /// Whether the cluster was made read-only, either by an operator or by a switchover to its standby.
+    /// Whether the cluster was made read-only, either by an operator or by a switchover to its
+    /// standby.
     pub is_read_only: bool,
-    /// The principal that may export this cluster's user credentials, so that a mirror can copy them.
+    /// The principal that may export this cluster's user credentials, so that a mirror can copy
+    /// them.
     pub user_export: Option<String>,
 }
 
-/// Whether a mirror makes this cluster a standby (an exact, read-only copy), and what the mirror last saw of its source cluster.
+/// Whether a mirror makes this cluster a standby (an exact, read-only copy), and what the mirror
+/// last saw of its source cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Standing {
     pub is_standby: bool,
-    /// Whether the source cluster's metadata history conflicts with what the mirror saw earlier, as after a rollback (invariant X8). The
-    /// flag stays set until an operator accepts the source's new history.
+    /// Whether the source cluster's metadata history conflicts with what the mirror saw earlier, as
+    /// after a rollback (invariant X8). The flag stays set until an operator accepts the source's
+    /// new history.
     pub is_contradicted: bool,
     pub position: Option<SourcePosition>,
-    /// The password fingerprints of the users that exist in both clusters, sorted by user. Empty if the mirror copies the source's users.
+    /// The password fingerprints of the users that exist in both clusters, sorted by user. Empty if
+    /// the mirror copies the source's users.
     pub passwords: Vec<PasswordPair>,
 }
 
@@ -52,7 +60,8 @@ pub struct Standing {
     serde::Deserialize,
 )]
 pub struct SourcePosition {
-    /// The source cluster's [`Site::incarnation`], a random id that changes if that cluster is recreated.
+    /// The source cluster's [`Site::incarnation`], a random id that changes if that cluster is
+    /// recreated.
     pub incarnation: Option<[u8; 16]>,
     /// The version of the source's image.
     pub version: u64,
@@ -60,8 +69,9 @@ pub struct SourcePosition {
     pub starts: Vec<BrokerStart>,
 }
 
-/// One registration of a broker in the source cluster. Every start of a broker uses a new random `process` id. Two copies of a cluster
-/// therefore never share a registration that was made after the copies diverged.
+/// One registration of a broker in the source cluster. Every start of a broker uses a new random
+/// `process` id. Two copies of a cluster therefore never share a registration that was made after
+/// the copies diverged.
 #[derive(
     Clone,
     Copy,
@@ -81,8 +91,9 @@ pub struct BrokerStart {
     pub process: [u8; 16],
 }
 
-/// Hashes of a user's SCRAM salts in the source cluster (`there`) and in this cluster (`here`). A new password gets a new salt. So if only
-/// one hash no longer matches, the mirror knows that the password was changed in only one cluster. It then keeps the old hashes.
+/// Hashes of a user's SCRAM salts in the source cluster (`there`) and in this cluster (`here`). A
+/// new password gets a new salt. So if only one hash no longer matches, the mirror knows that the
+/// password was changed in only one cluster. It then keeps the old hashes.
 #[derive(
     Clone,
     Debug,
@@ -105,13 +116,14 @@ pub struct PasswordPair {
 pub struct StandbyChange {
     pub site: Option<Site>,
     pub standing: Option<Standing>,
-    /// The metadata records that give a standby the same ACLs, quotas, users and schema registry setting as its source cluster.
-    /// They are applied in order.
+    /// The metadata records that give a standby the same ACLs, quotas, users and schema registry
+    /// setting as its source cluster. They are applied in order.
     pub facts: Vec<Record>,
 }
 
 impl Record {
-    /// Whether a standby copies this kind of record from its source, so that the record is allowed in [`StandbyChange::facts`].
+    /// Whether a standby copies this kind of record from its source, so that the record is allowed
+    /// in [`StandbyChange::facts`].
     pub fn is_copied_by_standby(&self) -> bool {
         match self {
             Self::Acl { .. }
@@ -174,8 +186,9 @@ impl crate::image::MirrorsImage {
 
     /// The name of the mirror that makes this cluster a standby, if any.
     ///
-    /// The cluster stops being a standby as soon as its first topic is promoted (made writable). Otherwise, a forced promotion that
-    /// succeeds for only some topics would leave the whole cluster read-only.
+    /// The cluster stops being a standby as soon as its first topic is promoted (made writable).
+    /// Otherwise, a forced promotion that succeeds for only some topics would leave the whole
+    /// cluster read-only.
     pub fn standby(&self) -> Option<&str> {
         let mut standbys = self.standby_states().filter(|(_, it)| it.is_standby);
         let (name, _) = standbys.find(|(name, _)| {

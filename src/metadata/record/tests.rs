@@ -1,11 +1,13 @@
-//! Tests the record encoding with golden files and round trips, and checks that decoding arbitrary bytes never panics.
+//! Tests the record encoding with golden files and round trips, and checks that decoding arbitrary
+//! bytes never panics.
 
 use proptest::prelude::*;
 
 use super::*;
 use crate::testing::{every_record, security_records};
 
-/// The reference encodings of format versions 1 to 11. Never change these files: add a new file for a new version.
+/// The reference encodings of format versions 1 to 11. Never change these files: add a new file for
+/// a new version.
 const GOLDEN_V1: &[u8] = include_bytes!("golden-v1.bin");
 const GOLDEN_V2: &[u8] = include_bytes!("golden-v2.bin");
 const GOLDEN_V3: &[u8] = include_bytes!("golden-v3.bin");
@@ -429,7 +431,8 @@ proptest! {
         let _ = Entry::decode(&bytes);
     }
 
-    /// The payload gets a valid header and checksum, so that the corrupt bytes reach the archive decoder.
+    /// The payload gets a valid header and checksum, so that the corrupt bytes reach the archive
+    /// decoder.
     #[test]
     fn decoding_a_corrupt_payload_with_a_valid_header_never_panics(
         version in 1_u16..=2,

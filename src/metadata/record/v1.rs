@@ -1,7 +1,8 @@
 //! Format version 1 of entries and snapshots. These types never change.
 //!
-//! Version 1 reuses the parent module's types for broker registrations and partitions, which are the same in all versions so far. A
-//! future version that needs different fields must define new types, and leave the shared types unchanged.
+//! Version 1 reuses the parent module's types for broker registrations and partitions, which are
+//! the same in all versions so far. A future version that needs different fields must define new
+//! types, and leave the shared types unchanged.
 
 use rkyv::{Archive, Deserialize, Serialize};
 

@@ -98,7 +98,8 @@ pub(super) fn choose(
     choice
 }
 
-/// Decides which quotas a reversal takes over. `removed` names those that the source has removed since its promotion.
+/// Decides which quotas a reversal takes over. `removed` names those that the source has removed
+/// since its promotion.
 pub(super) fn adopt(
     source: &[Quota],
     existing: &QuotasImage,

@@ -65,7 +65,8 @@ impl Reach<'_> {
     /// `allows` are the copies of the source's Allows. They matter only for a Deny.
     pub(super) fn judge(&self, acl: &Acl, allows: &[Acl]) -> Verdict {
         if self.is_fence(acl, allows) {
-            // A narrowed Deny does not exist here as a whole, so it looks new even if it is older than the mirror.
+            // A narrowed Deny does not exist here as a whole, so it looks new even if it is older
+            // than the mirror.
             let mut earlier = self.narrowed(acl, allows);
             earlier.retain(|it| self.owns(it));
             return Verdict::Fence(earlier);
@@ -81,7 +82,8 @@ impl Reach<'_> {
         if self.is_local(acl) {
             return Verdict::Whole;
         }
-        // A right on the cluster cannot be narrowed, and its removal would lock the administrators out.
+        // A right on the cluster cannot be narrowed, and its removal would lock the administrators
+        // out.
         if self.owns(acl) && (!is_about_topics || self.is_inherited(acl)) {
             return Verdict::Inherited;
         }

@@ -56,7 +56,8 @@ pub(super) fn implying<'a>(all: &'a AclsImage, acl: &'a Acl) -> impl Iterator<It
     })
 }
 
-/// The part of a Deny that may limit an Allow. Two patterns either have no name in common, or one contains the other.
+/// The part of a Deny that may limit an Allow. Two patterns either have no name in common, or one
+/// contains the other.
 pub(super) fn limit(deny: &Acl, allow: &Acl) -> Option<Acl> {
     let share_a_user = deny.principal == allow.principal
         || deny.principal == EVERYBODY

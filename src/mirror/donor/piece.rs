@@ -22,7 +22,8 @@ pub(super) struct Surroundings {
 }
 
 impl Piece {
-    /// Returns `None` if the first batch is from another history. `epoch_at` tells the local log's leader epoch at an offset.
+    /// Returns `None` if the first batch is from another history. `epoch_at` tells the local log's
+    /// leader epoch at an offset.
     pub(super) fn of(
         records: &[u8],
         hole: &Range<Offset>,

@@ -1,4 +1,5 @@
-//! Compares the last batch of each connecting lane with the source's, in one request for many partitions.
+//! Compares the last batch of each connecting lane with the source's, in one request for many
+//! partitions.
 
 use std::rc::Rc;
 

@@ -138,7 +138,8 @@ impl Reading {
     }
 }
 
-/// Copies the offsets of `groups`, which were just read from the source, or those of an earlier sync.
+/// Copies the offsets of `groups`, which were just read from the source, or those of an earlier
+/// sync.
 pub(crate) async fn follow(sync: &mut Syncer<'_>, groups: Groups) -> Result<()> {
     let local = sync.local;
     let latest = Rc::new(Reading::of(sync, groups).await?);

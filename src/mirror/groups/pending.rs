@@ -20,7 +20,8 @@ const STALL_MAX: Duration = Duration::from_secs(30);
 /// copy.
 const UNCONFIRMED_WAIT_MAX: Duration = Duration::from_mins(5);
 
-/// Where the source's partitions ended just after the offsets were read. `None` if a leader has not answered.
+/// Where the source's partitions ended just after the offsets were read. `None` if a leader has not
+/// answered.
 pub(super) type Goals = BTreeMap<TopicPartition, Option<Offset>>;
 
 /// The local partitions whose leaders have reported.

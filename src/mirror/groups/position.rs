@@ -90,12 +90,14 @@ impl Position {
         }
     }
 
-    /// Whether a queue at this position has the progress of `copy`, which [`Position::within`] has returned.
+    /// Whether a queue at this position has the progress of `copy`, which [`Position::within`] has
+    /// returned.
     pub(super) fn has_progress_of(&self, copy: &Progress) -> bool {
         matches!(&self.later, Later::Exact(own) if own.copied_up_to(i64::MAX) == *copy)
     }
 
-    /// Whether a queue at this position would deliver a record that `other` has finished after its start offset.
+    /// Whether a queue at this position would deliver a record that `other` has finished after its
+    /// start offset.
     pub(super) fn repeats_jobs_of(&self, other: &Progress) -> bool {
         let unread = Progress::at(self.offset.get());
         let own = match &self.later {

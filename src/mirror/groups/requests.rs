@@ -1,4 +1,5 @@
-//! Reads and writes the positions of one group. A share group's progress takes the place of committed offsets.
+//! Reads and writes the positions of one group. A share group's progress takes the place of
+//! committed offsets.
 //!
 //! An offset is stored without its leader epoch. The mirror may have clamped the offset to the
 //! local log's bounds, and the epoch would not match the new offset.
@@ -37,7 +38,8 @@ use crate::partition::TopicPartition;
 /// The format version in which a queue's progress includes its failure counts
 /// (docs/formats/share-groups.md).
 const PROGRESS_VERSION: i16 = 1;
-/// A coordinator writes a request in one batch, so a queue's progress is sent in pieces of about this size.
+/// A coordinator writes a request in one batch, so a queue's progress is sent in pieces of about
+/// this size.
 const PIECE_BYTES: usize = 256 << 10;
 /// The approximate bytes that each partition adds to that batch, apart from its progress.
 const PARTITION_BYTES: usize = 512;

@@ -31,7 +31,8 @@ impl Group {
     }
 }
 
-/// Commits the copied offsets again, so that they do not expire before their consumers start. Returns a note if that fails.
+/// Commits the copied offsets again, so that they do not expire before their consumers start.
+/// Returns a note if that fails.
 pub(crate) async fn renew(local: &Local, bounds: &Bounds) -> Option<String> {
     let renewed = async {
         let mut client = local.client();

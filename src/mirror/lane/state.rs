@@ -11,7 +11,8 @@ use ottla_storage::{LeaderEpoch, Offset};
 
 use crate::progress::{Log, Progress, Rules};
 
-/// With this many bytes above the high watermark, the next fetch waits. Otherwise the followers would fall out of the ISR.
+/// With this many bytes above the high watermark, the next fetch waits. Otherwise the followers
+/// would fall out of the ISR.
 const UNREPLICATED_BYTES_MAX: usize = 1 << 20;
 /// After this long without progress, the status reports that the lane is waiting for the followers
 /// or for the source's records.
@@ -169,7 +170,8 @@ impl State {
             && !self.assignment.is_paused
     }
 
-    /// Whether the lane needs a route. In a halted mirror, it needs one only to look for a contradiction of its own.
+    /// Whether the lane needs a route. In a halted mirror, it needs one only to look for a
+    /// contradiction of its own.
     pub(super) fn is_active(&self) -> bool {
         self.is_due() && self.stage != Stage::Halted
     }
@@ -216,8 +218,8 @@ impl State {
         }
     }
 
-    /// Notes whether the source's leader epoch is older than the local records. Returns whether that has lasted for too long to come
-    /// from stale metadata at the source.
+    /// Notes whether the source's leader epoch is older than the local records. Returns whether
+    /// that has lasted for too long to come from stale metadata at the source.
     pub(crate) fn stays_older(&mut self, now: MonoMillis, is_older: bool) -> bool {
         self.older_since = is_older.then(|| self.older_since.unwrap_or(now));
         self.older_since

@@ -72,7 +72,8 @@ impl Request {
 }
 
 impl Lane {
-    /// Asks the controller to move the start of a tiered log. Returns whether the log still starts earlier.
+    /// Asks the controller to move the start of a tiered log. Returns whether the log still starts
+    /// earlier.
     pub(crate) fn record_start(&self, log: &Log, start: Offset) -> bool {
         let is_needed = log.remote_end.is_some() && start > log.start;
         if is_needed {
@@ -86,7 +87,8 @@ impl Lane {
         is_needed
     }
 
-    /// Asks for an upload if a portion is full, and returns whether the next fetch has to wait for the store.
+    /// Asks for an upload if a portion is full, and returns whether the next fetch has to wait for
+    /// the store.
     pub(crate) fn awaits_store(&self, log: &Log) -> bool {
         let mut calls = self.tiering_calls.borrow_mut();
         let call = |answer| Call::Upload(self.replica.key(), answer);
@@ -118,7 +120,8 @@ impl Lane {
                 || image.remote().is_overtaken(topic, partition))
     }
 
-    /// Why the store keeps the partition from being copied. Uploads that are merely slow show as lag.
+    /// Why the store keeps the partition from being copied. Uploads that are merely slow show as
+    /// lag.
     pub(super) fn store_fault(&self, log: &Log) -> Option<String> {
         if self.doubts_remote_log() {
             return Some("the object store may have records that the metadata does not list: see `ottla remote status`".to_owned());

@@ -46,7 +46,8 @@ impl Lane {
         false
     }
 
-    /// Returns the reason to stop, if the `records` that the source has just sent may lack the marker of an open transaction.
+    /// Returns the reason to stop, if the `records` that the source has just sent may lack the
+    /// marker of an open transaction.
     async fn lost_marker(
         &self,
         source: &SourceLog<'_>,

@@ -37,12 +37,14 @@ pub(super) fn relation(
     }
 }
 
-/// Whether a topic that the mirror has never copied was written by the source's clients, and not by a mirror there.
+/// Whether a topic that the mirror has never copied was written by the source's clients, and not by
+/// a mirror there.
 pub(super) fn is_written_by_clients(lowest_epoch: Option<i32>) -> bool {
     lowest_epoch.is_some_and(|epoch| epoch < MIRROR_LEAD)
 }
 
-/// The late writes of one topic. A partition whose end is unknown keeps the range that was `known` before.
+/// The late writes of one topic. A partition whose end is unknown keeps the range that was `known`
+/// before.
 pub(super) fn ranges(
     promoted_ends: &[i64],
     source_ends: &BTreeMap<PartitionIndex, Offset>,

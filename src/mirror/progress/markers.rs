@@ -1,4 +1,5 @@
-//! Decides whether the source's cleaner can have removed the marker of a transaction that is open in the copy. Pure.
+//! Decides whether the source's cleaner can have removed the marker of a transaction that is open
+//! in the copy. Pure.
 //!
 //! The cleaners of Kafka and ottla remove a marker only `delete.retention.ms` after they have
 //! removed the last batch of its transaction. Each replica cleans independently, so a batch that

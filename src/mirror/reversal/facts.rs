@@ -46,7 +46,8 @@ pub(super) struct Survey {
     source_starts: Offsets,
     source_ends: Offsets,
     pub(super) shared_ends: Offsets,
-    /// The partitions in which only the source, or only this cluster, has unexpired records at the start.
+    /// The partitions in which only the source, or only this cluster, has unexpired records at the
+    /// start.
     early_there: BTreeSet<TopicPartition>,
     early_here: BTreeSet<TopicPartition>,
 }

@@ -1,6 +1,7 @@
 //! Decides what a reversal does to each local topic, and when it is over. Pure.
 //!
-//! X6: a log is cut in place only if that makes it a complete copy, and only if the cut can be made exactly once.
+//! X6: a log is cut in place only if that makes it a complete copy, and only if the cut can be made
+//! exactly once.
 
 use std::time::Duration;
 
@@ -306,7 +307,8 @@ impl Facts {
         let Some(tombstone_retention) = self.source_tombstone_retention else {
             return false;
         };
-        // During an outage, the source may have had a shorter `delete.retention.ms` than it has now.
+        // During an outage, the source may have had a shorter `delete.retention.ms` than it has
+        // now.
         self.is_forced || self.now.saturating_sub(tombstone_retention) > self.promoted_at
     }
 }

@@ -54,7 +54,8 @@ fn setting(text: &str) -> Setting {
     }
 }
 
-/// Checks the overrides that the controller would store, and the only note. An empty `note` means that there is none.
+/// Checks the overrides that the controller would store, and the only note. An empty `note` means
+/// that there is none.
 #[track_caller]
 fn check(here: Here, source: &str, expected: &str, note: &str) {
     let mut image = MetadataImage::default();

@@ -59,8 +59,9 @@ pub(crate) fn own_topics(image: &MetadataImage, name: &str) -> BTreeMap<String, 
         .collect_tree()
 }
 
-/// The copies whose topics the source has deleted. A standby creates a copy only after it has stored the position of an inventory
-/// with that topic, so an inventory that is at least as new lacks the topic only if it was deleted.
+/// The copies whose topics the source has deleted. A standby creates a copy only after it has
+/// stored the position of an inventory with that topic, so an inventory that is at least as new
+/// lacks the topic only if it was deleted.
 pub(crate) fn deleted_topics(
     image: &MetadataImage,
     name: &str,

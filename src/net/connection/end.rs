@@ -9,7 +9,8 @@ use ottla_wire::reader::Reader;
 
 use crate::reply::CloseReason;
 
-/// The byte position of the client id in a request header. The API key, the API version and the correlation id come first.
+/// The byte position of the client id in a request header. The API key, the API version and the
+/// correlation id come first.
 const CLIENT_ID_POSITION: usize = 8;
 const CLIENT_ID_CHARS_MAX: usize = 128;
 
@@ -44,7 +45,8 @@ impl EndReason {
     fn deserves_warning(&self) -> bool {
         match self {
             Self::LeftInFrame | Self::Stalled { .. } | Self::Displaced | Self::Frame(_) => true,
-            // `NoRoom` means that a resource limit was reached. The code that enforces the limit (`Holdings`) logs its own warning.
+            // `NoRoom` means that a resource limit was reached. The code that enforces the limit
+            // (`Holdings`) logs its own warning.
             Self::Closed(reason) => !matches!(
                 reason,
                 CloseReason::UnacknowledgedProduceFailed
@@ -57,7 +59,8 @@ impl EndReason {
         }
     }
 
-    /// Describes why the connection ended. Adds a hint if the reason points to a common mistake, such as TLS on a plaintext listener.
+    /// Describes why the connection ended. Adds a hint if the reason points to a common mistake,
+    /// such as TLS on a plaintext listener.
     fn describe_with_hint(&self) -> String {
         match self {
             // The first bytes of another protocol may have been read as a frame size.
@@ -91,7 +94,8 @@ impl EndReason {
     }
 }
 
-/// Reads the client id from a request header, cut to `CLIENT_ID_CHARS_MAX` characters. This works even for an unknown API key or version.
+/// Reads the client id from a request header, cut to `CLIENT_ID_CHARS_MAX` characters. This works
+/// even for an unknown API key or version.
 pub(crate) fn read_client_id(frame: &[u8]) -> Option<String> {
     let id = Reader::new(frame.get(CLIENT_ID_POSITION..)?)
         .classic_nullable_str()

@@ -1,4 +1,5 @@
-//! Tests of connections over real sockets. The first byte of each frame tells the test's service how to respond.
+//! Tests of connections over real sockets. The first byte of each frame tells the test's service
+//! how to respond.
 
 use std::cell::Cell;
 use std::io::{Read, Write};
@@ -20,7 +21,8 @@ use crate::{
     ConnectionQuota, CoreStart, Guard, Listener, ListenerConfig, Server, SocketOptions, StartError,
 };
 
-/// The state that a test shares with its service. It records the started requests, and controls when they finish.
+/// The state that a test shares with its service. It records the started requests, and controls
+/// when they finish.
 #[derive(Default)]
 struct SharedEchoServiceState {
     started: Mutex<Vec<Vec<u8>>>,
@@ -107,8 +109,8 @@ impl Service for EchoService {
                 let file = state.file.lock().clone();
                 Reply::Ready(file_response(&file.unwrap()))
             }
-            // Simulates a slow handler that blocks the data core. It waits until the test unlocks `gate`, and then spins for two
-            // turns.
+            // Simulates a slow handler that blocks the data core. It waits until the test unlocks
+            // `gate`, and then spins for two turns.
             Some(b'c') => {
                 drop(state.gate.lock());
                 let begin = ottla_telemetry::clock::uptime();
@@ -259,7 +261,8 @@ fn read_to_end(client: &mut Client) -> Vec<u8> {
     all
 }
 
-/// Invariant W2: responses are sent in the order of the requests, even if a later request completes first.
+/// Invariant W2: responses are sent in the order of the requests, even if a later request completes
+/// first.
 #[test]
 fn answers_come_in_the_order_of_the_requests() {
     let node = TestServer::start(limits());
@@ -273,8 +276,9 @@ fn answers_come_in_the_order_of_the_requests() {
     assert_eq!(answers, ["w1", "a2", "a3"]);
 }
 
-/// A request's bytes count against the memory budget for as long as the service keeps them. For example, a produced batch can remain in
-/// its partition's queue after the request has been answered.
+/// A request's bytes count against the memory budget for as long as the service keeps them. For
+/// example, a produced batch can remain in its partition's queue after the request has been
+/// answered.
 #[test]
 fn memory_stays_reserved_while_the_service_keeps_an_answered_request() {
     let node = TestServer::start(limits());
@@ -320,7 +324,8 @@ fn a_silent_reply_sends_no_response() {
     assert_eq!(read_text(&mut client), "a4");
 }
 
-/// Requests without a response (`acks=0`) are processed even if the client disconnects right after sending them.
+/// Requests without a response (`acks=0`) are processed even if the client disconnects right after
+/// sending them.
 #[test]
 fn requests_sent_just_before_a_disconnect_reach_the_handler() {
     let node = TestServer::start(limits());
@@ -374,7 +379,8 @@ fn a_frame_that_comes_byte_by_byte_is_answered() {
     assert_eq!(read_text(&mut client), "slow");
 }
 
-/// Consecutive frames of different sizes arrive intact, including frames that do not fit into a pooled buffer.
+/// Consecutive frames of different sizes arrive intact, including frames that do not fit into a
+/// pooled buffer.
 #[test]
 fn frames_longer_than_a_buffer_come_through_whole() {
     let node = TestServer::start(limits());
@@ -438,7 +444,8 @@ fn reading_pauses_while_the_client_does_not_read_its_responses() {
         last.replace(now) == now
     });
     let last = last.get();
-    // The client tries to send 50 MiB. The server must have stopped well before that: 30 MiB leaves ample room for the socket buffers.
+    // The client tries to send 50 MiB. The server must have stopped well before that: 30 MiB leaves
+    // ample room for the socket buffers.
     assert!(last < 30 << 20, "{last} bytes were started");
     for salt in 0..count {
         assert!(
@@ -449,7 +456,8 @@ fn reading_pauses_while_the_client_does_not_read_its_responses() {
     sender.join().unwrap();
 }
 
-/// The client sends 50 tiny requests, and does not read their large responses at first. The server must stop starting the requests.
+/// The client sends 50 tiny requests, and does not read their large responses at first. The server
+/// must stop starting the requests.
 #[test]
 fn the_number_of_unread_responses_is_limited() {
     let node = TestServer::start(limits());
@@ -469,7 +477,8 @@ fn the_number_of_unread_responses_is_limited() {
     }
 }
 
-/// Regression: one client had a hundred requests in flight, and the other clients on its data core waited until all were answered.
+/// Regression: one client had a hundred requests in flight, and the other clients on its data core
+/// waited until all were answered.
 #[test]
 fn a_client_with_many_requests_lets_others_have_their_turn() {
     let node = TestServer::start(ConnectionLimits {
@@ -478,10 +487,12 @@ fn a_client_with_many_requests_lets_others_have_their_turn() {
     });
     let gate = node.state.gate.lock();
     let mut busy = node.connect();
-    // Connections alternate between the two data cores, so this extra connection puts `polite` on the same thread as `busy`.
+    // Connections alternate between the two data cores, so this extra connection puts `polite` on
+    // the same thread as `busy`.
     let _elsewhere = node.connect();
     let mut polite = node.connect();
-    // One round trip ensures that the thread is already serving `polite` when `busy` sends its requests.
+    // One round trip ensures that the thread is already serving `polite` when `busy` sends its
+    // requests.
     polite.write_all(&frame(b"a")).unwrap();
     assert_eq!(read_text(&mut polite), "a");
     busy.write_all(&frames(&["c"; 100])).unwrap();
@@ -499,7 +510,8 @@ fn a_client_with_many_requests_lets_others_have_their_turn() {
     }
 }
 
-/// Regression: clients that announced large frames and sent almost none of their bytes used up the whole memory budget.
+/// Regression: clients that announced large frames and sent almost none of their bytes used up the
+/// whole memory budget.
 #[test]
 fn a_partial_frame_does_not_reserve_memory_for_its_whole_announced_size() {
     let node = TestServer::start(limits());
@@ -521,7 +533,8 @@ fn a_partial_frame_does_not_reserve_memory_for_its_whole_announced_size() {
     drop(stalled);
 }
 
-/// A guard under which no frame times out during a test. Otherwise the server could free memory by closing a stalled connection.
+/// A guard under which no frame times out during a test. Otherwise the server could free memory by
+/// closing a stalled connection.
 fn guard_without_stall_timeout() -> Guard {
     Guard {
         frame_within: Duration::from_hours(1),
@@ -529,8 +542,9 @@ fn guard_without_stall_timeout() -> Guard {
     }
 }
 
-/// Connects, and sends the size prefix of the frame `whole`, for which the server reserves memory. The prefix follows a short request in the
-/// same write, so the response to that request shows that the server has read it.
+/// Connects, and sends the size prefix of the frame `whole`, for which the server reserves memory.
+/// The prefix follows a short request in the same write, so the response to that request shows that
+/// the server has read it.
 fn begin_frame(node: &TestServer, whole: &[u8]) -> Client {
     let mut client = node.connect();
     client
@@ -543,8 +557,8 @@ fn begin_frame(node: &TestServer, whole: &[u8]) -> Client {
     client
 }
 
-/// Two frames are each larger than the listener's budget of 4 MiB, and both hold a part of it. Neither can complete unless it may exceed
-/// the budget.
+/// Two frames are each larger than the listener's budget of 4 MiB, and both hold a part of it.
+/// Neither can complete unless it may exceed the budget.
 #[test]
 fn partial_frames_that_fill_the_budget_still_complete() {
     let node = TestServer::start_with_stall_settings(limits(), 100, guard_without_stall_timeout());
@@ -561,8 +575,8 @@ fn partial_frames_that_fill_the_budget_still_complete() {
     });
 }
 
-/// A connection limits the total size of its unread responses. Limiting only the number of requests would not be enough, because a few
-/// small requests can have very large responses.
+/// A connection limits the total size of its unread responses. Limiting only the number of requests
+/// would not be enough, because a few small requests can have very large responses.
 #[test]
 fn the_total_size_of_unread_responses_is_limited() {
     let node = TestServer::start(ConnectionLimits {
@@ -610,8 +624,8 @@ fn an_idle_connection_is_closed() {
     assert_eq!(read_to_end(&mut client), frame(b"a1"));
 }
 
-/// Regression: one client announced a large frame and never sent the body. The frame reserved the whole memory budget, so the node
-/// answered no requests.
+/// Regression: one client announced a large frame and never sent the body. The frame reserved the
+/// whole memory budget, so the node answered no requests.
 #[test]
 fn a_stalled_frame_times_out_while_other_clients_are_served() {
     let guard = Guard {
@@ -631,8 +645,8 @@ fn a_stalled_frame_times_out_while_other_clients_are_served() {
     assert_eq!(read_to_end(&mut stalled), b"");
 }
 
-/// With `small_in_flight_bytes`, small frames use a separate memory budget. Its purpose is that Raft votes and heartbeats need not wait
-/// for large frames, such as snapshots.
+/// With `small_in_flight_bytes`, small frames use a separate memory budget. Its purpose is that
+/// Raft votes and heartbeats need not wait for large frames, such as snapshots.
 #[test]
 fn small_frames_are_served_while_a_large_frame_is_incomplete() {
     let guard = Guard {
@@ -644,8 +658,8 @@ fn small_frames_are_served_while_a_large_frame_is_incomplete() {
     let body = &whole[SIZE_PREFIX_BYTES..];
     let (front, rest) = body.split_at(7 << 20);
     let mut large = begin_frame(&node, &whole);
-    // The sockets' buffers are small, so the write returns only once the server has read most of `front`. The frame then holds more than
-    // the listener's budget of 4 MiB.
+    // The sockets' buffers are small, so the write returns only once the server has read most of
+    // `front`. The frame then holds more than the listener's budget of 4 MiB.
     socket2::SockRef::from(&large)
         .set_send_buffer_size(256 << 10)
         .unwrap();
@@ -736,7 +750,8 @@ fn file_ranges_reach_the_client_unchanged() {
     }
 }
 
-/// A data core caches the last file range that it has read. On an idle thread, that cache must not keep a deleted segment open.
+/// A data core caches the last file range that it has read. On an idle thread, that cache must not
+/// keep a deleted segment open.
 #[test]
 fn an_idle_thread_drops_its_cached_file() {
     let dir = tempfile::tempdir().unwrap();
@@ -759,8 +774,8 @@ fn an_idle_thread_drops_its_cached_file() {
     node.wait_until("the file is let go", |_| Arc::strong_count(&file) == 1);
 }
 
-/// If a response refers to bytes beyond the end of a file, the server closes the connection. It cannot send a shorter response, because
-/// the response's size has already been fixed.
+/// If a response refers to bytes beyond the end of a file, the server closes the connection. It
+/// cannot send a shorter response, because the response's size has already been fixed.
 #[test]
 fn a_file_that_is_too_short_closes_the_connection() {
     let dir = tempfile::tempdir().unwrap();
@@ -802,8 +817,9 @@ fn the_idle_timeout_ends_a_closing_connection_whose_client_never_reads() {
 fn a_stalled_small_frame_is_dropped_early_if_another_waits_for_memory() {
     let guard = Guard {
         small_in_flight_bytes: Some(100),
-        // This timeout alone would close `stalled` too late, because `client` gives up reading after 20 s. So the test passes only if the
-        // server notices that `client` is waiting for memory, and closes `stalled` early.
+        // This timeout alone would close `stalled` too late, because `client` gives up reading
+        // after 20 s. So the test passes only if the server notices that `client` is waiting for
+        // memory, and closes `stalled` early.
         frame_within: Duration::from_secs(24),
         ..Guard::default()
     };

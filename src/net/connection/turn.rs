@@ -1,5 +1,5 @@
-//! Measures a connection's *turn*: how long the connection runs before it yields to the other connections of its thread.
-//! The duration is reported to telemetry with `steps::record`.
+//! Measures a connection's *turn*: how long the connection runs before it yields to the other
+//! connections of its thread. The duration is reported to telemetry with `steps::record`.
 
 use std::cell::Cell;
 use std::fmt;
@@ -14,8 +14,8 @@ use crate::stopwatch::HandlerCallTiming;
 
 pub(super) struct Turn {
     began: Instant,
-    /// The longest single call of a request handler in this turn. If that call took at least half of the turn, telemetry attributes
-    /// the turn to the request's API.
+    /// The longest single call of a request handler in this turn. If that call took at least half
+    /// of the turn, telemetry attributes the turn to the request's API.
     longest_handler_run: Cell<Option<HandlerCallTiming>>,
 }
 
@@ -59,8 +59,8 @@ impl Turn {
     }
 }
 
-/// Schedules this task to continue after the runtime has polled its sockets and run its other tasks. If the task simply woke itself, it
-/// could run again before the sockets are polled.
+/// Schedules this task to continue after the runtime has polled its sockets and run its other
+/// tasks. If the task simply woke itself, it could run again before the sockets are polled.
 pub(super) fn yield_to_other_tasks(cx: &mut Context<'_>) {
     let others = std::pin::pin!(tokio::task::yield_now());
     let _ = others.poll(cx);

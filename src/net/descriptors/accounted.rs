@@ -1,5 +1,5 @@
-//! A wrapper around a connection's service. It identifies the client from the first request, and charges the connection's file descriptor
-//! to that client.
+//! A wrapper around a connection's service. It identifies the client from the first request, and
+//! charges the connection's file descriptor to that client.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -18,7 +18,8 @@ use crate::reply::{CloseReason, Holding, Reply, Served, Service};
 
 pub(crate) struct ConnectionLimitingService<S> {
     service: S,
-    /// Accounts for the connection's file descriptor. `None` on a listener that is not part of a node.
+    /// Accounts for the connection's file descriptor. `None` on a listener that is not part of a
+    /// node.
     descriptor: Option<Rc<RefCell<DescriptorGuard>>>,
     has_seen_first_request: Cell<bool>,
     principal: Option<Arc<str>>,
@@ -37,8 +38,9 @@ impl<S: Service> ConnectionLimitingService<S> {
         }
     }
 
-    /// Resolves if this connection must close to free its file descriptor for a newer connection. A connection is safe from that once
-    /// it has completed any required login and then sent a request.
+    /// Resolves if this connection must close to free its file descriptor for a newer connection. A
+    /// connection is safe from that once it has completed any required login and then sent a
+    /// request.
     pub(crate) fn wait_until_evicted(&self) -> impl Future<Output = ()> + use<S> {
         let descriptor = self.descriptor.clone();
         async move {
@@ -73,8 +75,8 @@ impl<S: Service> ConnectionLimitingService<S> {
 }
 
 impl<S: Service> Service for ConnectionLimitingService<S> {
-    /// Starts a request from a client that has not authenticated yet, and remembers its client id. After authentication, requests go
-    /// through `start_holding` instead.
+    /// Starts a request from a client that has not authenticated yet, and remembers its client id.
+    /// After authentication, requests go through `start_holding` instead.
     fn start(&self, frame: BytesMut) -> Reply {
         self.early_client_id.set(read_client_id(&frame));
         self.service.start(frame)

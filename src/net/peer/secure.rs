@@ -21,8 +21,8 @@ use super::{PeerConnection, PeerError};
 use crate::stream::Stream;
 use crate::tls::TlsStream;
 
-/// The version of the `SaslHandshake` and `SaslAuthenticate` requests. Brokers support this version since Kafka 2.2, and its
-/// `SaslAuthenticate` response contains the session's lifetime.
+/// The version of the `SaslHandshake` and `SaslAuthenticate` requests. Brokers support this version
+/// since Kafka 2.2, and its `SaslAuthenticate` response contains the session's lifetime.
 const SASL_API_VERSION: i16 = 1;
 
 pub(super) async fn run_tls_handshake(
@@ -48,7 +48,8 @@ pub(super) async fn run_tls_handshake(
     }
 }
 
-/// Runs the SASL login, and returns the session's lifetime if it is limited. `within` is the timeout of each request.
+/// Runs the SASL login, and returns the session's lifetime if it is limited. `within` is the
+/// timeout of each request.
 pub(super) async fn log_in(
     connection: &PeerConnection,
     login: &Login,

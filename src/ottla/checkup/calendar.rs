@@ -1,7 +1,8 @@
 //! Decides by which time this node may delete (decision 0045). Pure.
 //!
-//! The node carries a *believed* time forward on its monotonic clock. The system's clock has jumped if it leaves that time.
-//! It deletes by the earliest of the clocks that may be right, because a clock that is behind cannot delete too early.
+//! The node carries a *believed* time forward on its monotonic clock. The system's clock has jumped
+//! if it leaves that time. It deletes by the earliest of the clocks that may be right, because a
+//! clock that is behind cannot delete too early.
 
 use std::time::Duration;
 
@@ -98,7 +99,8 @@ impl Calendar {
         self.origin.saturating_add(now.since(MonoMillis::ZERO))
     }
 
-    /// The time that has come by every credible clock. There is none before the first comparison of a new node.
+    /// The time that has come by every credible clock. There is none before the first comparison of
+    /// a new node.
     pub(super) fn expiry(&self, now: MonoMillis, system: WallMillis) -> Option<WallMillis> {
         let earliest = self
             .earliest_origin?
@@ -128,7 +130,8 @@ impl Calendar {
         if !agree(std::mem::replace(&mut self.system_origin, origin), origin) {
             self.doubted_at = now;
         }
-        // A single node that has started with a wrong clock accepts a correction at once, as it would after a restart.
+        // A single node that has started with a wrong clock accepts a correction at once, as it
+        // would after a restart.
         if self
             .unexplained
             .take_if(|seen| others.is_empty() && continues(system, *seen))
@@ -202,7 +205,8 @@ mod tests {
         Calendar::new(MonoMillis::ZERO, time(0, days_ahead))
     }
 
-    /// Each clock is given by the days that it is ahead, and the others also by whether they are steady.
+    /// Each clock is given by the days that it is ahead, and the others also by whether they are
+    /// steady.
     fn judge(
         calendar: &mut Calendar,
         minute: u32,
@@ -248,7 +252,8 @@ mod tests {
         }
     }
 
-    /// N2. A clock that was a minute behind stopped all retention on its node, and so did an outage of the other nodes.
+    /// N2. A clock that was a minute behind stopped all retention on its node, and so did an outage
+    /// of the other nodes.
     #[test]
     fn a_node_deletes_by_the_earliest_credible_clock() {
         let other = |days_ahead| Some((days_ahead, true));

@@ -1,6 +1,7 @@
 //! Draws conclusions from the observations of all nodes (decision 0044). Pure.
 //!
-//! Silence and slowness take several witnesses. Broken links are blamed on the fewest nodes that explain all of them.
+//! Silence and slowness take several witnesses. Broken links are blamed on the fewest nodes that
+//! explain all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,7 +14,8 @@ use super::messages::{Observations, Sight};
 use crate::metadata::BrokerId;
 use crate::metadata::image::Ailment;
 
-/// A node is slow if its answers are this late or its flushes take this long, and that is [`SLOWER_BY`] times as much as the others'.
+/// A node is slow if its answers are this late or its flushes take this long, and that is
+/// [`SLOWER_BY`] times as much as the others'.
 const LATE_MS: u64 = 30;
 const FLUSH_MS: u64 = 100;
 const SLOWER_BY: u64 = 4;
@@ -22,7 +24,8 @@ const SLOW_FOR: Duration = Duration::from_secs(5);
 pub(super) const BROKEN_FOR: Duration = Duration::from_millis(1500);
 /// The stable period before a node returns. It doubles with each relapse.
 const STABLE: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_mins(5));
-/// A slow node often recovers just because it has less to do, so it has to be stable for this many times as long.
+/// A slow node often recovers just because it has less to do, so it has to be stable for this many
+/// times as long.
 const SLOW_STABLE_FACTOR: u32 = 3;
 const RELAPSE_WITHIN: Duration = Duration::from_mins(30);
 
@@ -57,7 +60,8 @@ impl Picture {
         self.observations.contains_key(&node) || self.sights_of(node).any(|(_, it)| !it.is_silent)
     }
 
-    /// Whether no node hears this one, and the witnesses are a majority of both the voters and the live nodes.
+    /// Whether no node hears this one, and the witnesses are a majority of both the voters and the
+    /// live nodes.
     pub(super) fn is_silent(&self, node: BrokerId) -> bool {
         let is_majority = |set: &BTreeSet<_>| {
             self.sights_of(node)
@@ -68,7 +72,8 @@ impl Picture {
         !self.is_heard(node) && is_majority(&self.voters) && is_majority(&self.live)
     }
 
-    /// Less evidence keeps a node sidelined, so that it does not return just because a witness is busy or down.
+    /// Less evidence keeps a node sidelined, so that it does not return just because a witness is
+    /// busy or down.
     fn is_slow(&self, node: BrokerId, is_sidelined: bool) -> bool {
         let (factor, witnesses) = if is_sidelined {
             (SLOWER_BY / 2, 1)
@@ -147,7 +152,8 @@ impl Picture {
         found
     }
 
-    /// The voter that should lead instead of `leader`: it works with more of the `brokers`, or with as many while the leader is sick.
+    /// The voter that should lead instead of `leader`: it works with more of the `brokers`, or with
+    /// as many while the leader is sick.
     pub(super) fn successor(
         &self,
         leader: BrokerId,
@@ -252,7 +258,8 @@ impl AilmentHistory {
         }
     }
 
-    /// Why the node should be sidelined now, if it should. A follower may lag for at least `patience`.
+    /// Why the node should be sidelined now, if it should. A follower may lag for at least
+    /// `patience`.
     pub(super) fn note(
         &mut self,
         now: MonoMillis,

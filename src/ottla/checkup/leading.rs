@@ -1,4 +1,5 @@
-//! The leader's part of the checkups: it reports the diagnosis, and has the controller and the quorum act on it.
+//! The leader's part of the checkups: it reports the diagnosis, and has the controller and the
+//! quorum act on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,7 +36,8 @@ struct Leadership {
     histories: BTreeMap<(BrokerId, Option<BrokerEpoch>), AilmentHistory>,
     successor: Lasting<BrokerId>,
     broken_links: [Lasting<()>; 2],
-    /// The last command about each node, the metadata that it was sent for, and the task that waits for it.
+    /// The last command about each node, the metadata that it was sent for, and the task that waits
+    /// for it.
     sent: BTreeMap<BrokerId, (Checkup, ImageVersion, JoinHandle<()>)>,
     transfer: Option<JoinHandle<()>>,
     recording_syncs: Option<JoinHandle<()>>,
@@ -58,7 +60,8 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
         };
         let metrics = checkups.raft.metrics();
         let image = checkups.broker.metadata.image();
-        // A node can win the election that it has called for its successor. It must try again before the brokers' sessions end.
+        // A node can win the election that it has called for its successor. It must try again
+        // before the brokers' sessions end.
         if leadership.term != Some(metrics.term) {
             leadership = Leadership {
                 term: Some(metrics.term),
@@ -97,7 +100,8 @@ impl Leadership {
         image: &MetadataImage,
     ) -> BTreeSet<BrokerId> {
         let may_sideline = checkups.may_sideline(image);
-        // An operator who has chosen a session timeout has also chosen how long a follower may be silent.
+        // An operator who has chosen a session timeout has also chosen how long a follower may be
+        // silent.
         let mut sessions = agreement::values(image, broker_keys::BROKER_SESSION_TIMEOUT_MS.name);
         let acts_on_silence = may_sideline && sessions.next().is_none();
         let lags = agreement::values(image, broker_keys::REPLICA_LAG_TIME_MAX_MS.name)
@@ -143,7 +147,8 @@ impl Leadership {
                     Checkup::Silent(id, it.epoch)
                 }
                 (_, Some(settings)) => Checkup::Settings(id, settings),
-                // New partitions may have come to a sidelined broker, so this is repeated when the metadata change.
+                // New partitions may have come to a sidelined broker, so this is repeated when the
+                // metadata change.
                 (Some(it), _) if ailment.or(sidelined).is_some() => {
                     Checkup::Health(id, it.epoch, ailment)
                 }
@@ -220,7 +225,8 @@ impl Leadership {
         slow: &BTreeSet<BrokerId>,
     ) {
         let brokers = image.brokers().iter().map(|it| it.id).collect_tree();
-        // Operators get the cluster's problems from the controller, so an unreachable broker should not be the controller.
+        // Operators get the cluster's problems from the controller, so an unreachable broker should
+        // not be the controller.
         let is_sick = |id| {
             (slow.contains(&id) || image.ailment(id).is_some()) && checkups.may_sideline(image)
         };

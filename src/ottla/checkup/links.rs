@@ -1,6 +1,7 @@
 //! What one node knows about its links to the others. Pure.
 //!
-//! Silences and delays are measured in the time that this process was *awake*. A node that was paused therefore blames nobody.
+//! Silences and delays are measured in the time that this process was *awake*. A node that was
+//! paused therefore blames nobody.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use super::messages::{Observations, Report, Sight};
 use crate::metadata::{BrokerEpoch, BrokerId};
 
 pub(super) const TICK: Duration = Duration::from_millis(250);
-/// In a large cluster, the interval grows by this for each node, so that a node makes at most 40 calls a second.
+/// In a large cluster, the interval grows by this for each node, so that a node makes at most 40
+/// calls a second.
 const INTERVAL_PER_NODE: Duration = Duration::from_millis(25);
 const SILENT_AFTER: Duration = Duration::from_secs(1);
 /// A port or a direction counts as broken this long after a sign of life was due.
@@ -41,7 +43,8 @@ impl Delays {
         self.best = Some(self.best.map_or(millis, |best| best.min(millis)));
     }
 
-    /// The delay that more than a third of them reach. A limping node is quick now and then, and a healthy one stalls now and then.
+    /// The delay that more than a third of them reach. A limping node is quick now and then, and a
+    /// healthy one stalls now and then.
     fn typical(&self) -> u64 {
         let mut sorted = self.latest;
         sorted.sort_unstable();
@@ -96,7 +99,8 @@ struct Link {
     probes: Option<(BrokerEpoch, Calls)>,
     called: MonoMillis,
     heard: MonoMillis,
-    /// When the last silence between the quorum ports ended. The connections recover one by one, so none counts as broken for the time before.
+    /// When the last silence between the quorum ports ended. The connections recover one by one, so
+    /// none counts as broken for the time before.
     resumed: MonoMillis,
     /// The last report, its call, and when it arrived in real time.
     report: Option<(Report, Sent, MonoMillis)>,
@@ -244,7 +248,8 @@ impl Links {
         }
     }
 
-    /// Ends a call that the quorum port has answered. Returns whether that changes the input of a diagnosis.
+    /// Ends a call that the quorum port has answered. Returns whether that changes the input of a
+    /// diagnosis.
     pub(super) fn note_answer(&mut self, id: BrokerId, sent: Sent, report: Option<Report>) -> bool {
         let before = self.evidence(id);
         self.end(id, sent, true);
@@ -271,7 +276,8 @@ impl Links {
         link.report = report.map(|it| (it, sent, self.real));
     }
 
-    /// Notes a call, and returns whether it comes from a clone: another process has gone on answering for that node.
+    /// Notes a call, and returns whether it comes from a clone: another process has gone on
+    /// answering for that node.
     pub(super) fn note_call(&mut self, id: BrokerId, process: u128) -> bool {
         self.called = self.awake;
         let interval = self.interval();
@@ -343,8 +349,9 @@ impl Links {
         })
     }
 
-    /// Whether another node has gone on answering this one's calls, while no node's calls have arrived. `is_led` says that those of
-    /// the quorum's leader do. A node that is cut off in both directions is not deaf.
+    /// Whether another node has gone on answering this one's calls, while no node's calls have
+    /// arrived. `is_led` says that those of the quorum's leader do. A node that is cut off in both
+    /// directions is not deaf.
     pub(super) fn is_deaf(&mut self, is_led: bool) -> bool {
         if is_led {
             self.called = self.awake;

@@ -24,7 +24,8 @@ pub(super) struct Call {
     pub(super) bypasses_name: bool,
 }
 
-/// The host name of a node's quorum listener, and the addresses that the node's own resolver gives for it.
+/// The host name of a node's quorum listener, and the addresses that the node's own resolver gives
+/// for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Location {
     pub(super) host: String,
@@ -57,7 +58,8 @@ pub(super) struct Observations {
     pub(super) best_flush_ms: u64,
     /// The node's settings, while the metadata do not have them.
     pub(super) settings: Option<Overrides>,
-    /// A version of the metadata that the broker had applied before it synced the coordinators' topics. Older releases do not say.
+    /// A version of the metadata that the broker had applied before it synced the coordinators'
+    /// topics. Older releases do not say.
     pub(super) synced_in: Option<u64>,
     pub(super) is_stale: bool,
     pub(super) is_forked: bool,
@@ -78,7 +80,8 @@ pub(super) struct Sight {
     pub(super) is_deaf: bool,
     /// Its inter-broker port does not answer.
     pub(super) is_closed: bool,
-    /// How much longer than at their best its answers take. This is zero unless they take at least twice as long.
+    /// How much longer than at their best its answers take. This is zero unless they take at least
+    /// twice as long.
     pub(super) late_ms: u64,
 }
 

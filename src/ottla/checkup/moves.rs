@@ -1,7 +1,9 @@
-//! Reaches a member that has restarted at a new IP address, while DNS still gives its old address (decision 0057).
+//! Reaches a member that has restarted at a new IP address, while DNS still gives its old address
+//! (decision 0057).
 //!
-//! Each checkup carries the caller's *location*: its host name, and the addresses that its own resolver gives for that name. This node
-//! bypasses DNS for the caller only while all of the following hold:
+//! Each checkup carries the caller's *location*: its host name, and the addresses that its own
+//! resolver gives for that name. This node bypasses DNS for the caller only while all of the
+//! following hold:
 //!
 //! - The checkups are authenticated, and come from one of those addresses.
 //! - The membership has that host name for the caller.
@@ -32,9 +34,11 @@ use crate::telemetry::problems::{Code, Problem};
 const CLAIM_LIFETIME: Duration = Duration::from_secs(10);
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// After a checkup from a node that bypasses this node's name, this node is not ready for this long.
+/// After a checkup from a node that bypasses this node's name, this node is not ready for this
+/// long.
 const UNREADY_AFTER_BYPASS: Duration = Duration::from_secs(3);
-/// Readiness waits for DNS at most this long after a start or a move. Otherwise one broken resolver would make all other nodes unready.
+/// Readiness waits for DNS at most this long after a start or a move. Otherwise one broken resolver
+/// would make all other nodes unready.
 const UNREADY_MAX: Duration = Duration::from_mins(2);
 const OWN_LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -60,7 +64,8 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    /// Records where `node` says that it is. `source` is the address of its connection, or `None` if that is not authenticated.
+    /// Records where `node` says that it is. `source` is the address of its connection, or `None`
+    /// if that is not authenticated.
     pub(super) fn record(
         &mut self,
         now: MonoMillis,
@@ -88,7 +93,8 @@ impl Claims {
     }
 }
 
-/// Resolves this node's own host name periodically, for its checkups. A node that is known by an IP address has no location.
+/// Resolves this node's own host name periodically, for its checkups. A node that is known by an IP
+/// address has no location.
 pub(super) async fn follow_own_location(checkups: Arc<Checkups>) {
     let roster = roster_of(&checkups.carriers);
     let own = loop {
@@ -123,7 +129,8 @@ fn set_own_location(checkups: &Checkups, location: Location) {
     }
 }
 
-/// Keeps this node unready for a moment, because another node has to bypass its name. Clients probably cannot reach it either.
+/// Keeps this node unready for a moment, because another node has to bypass its name. Clients
+/// probably cannot reach it either.
 pub(super) fn delay_readiness(checkups: &Checkups) {
     let since = checkups.own_location.lock().as_ref().map(|it| it.since);
     if since.is_some_and(|it| clock::mono().since(it) < UNREADY_MAX) {
@@ -132,8 +139,8 @@ pub(super) fn delay_readiness(checkups: &Checkups) {
     }
 }
 
-/// Keeps the cluster unhealthy while DNS delays this node's readiness. Two nodes with outdated names cannot find each other, so a rolling
-/// restart must not continue yet.
+/// Keeps the cluster unhealthy while DNS delays this node's readiness. Two nodes with outdated
+/// names cannot find each other, so a rolling restart must not continue yet.
 pub(super) fn stale_name_problem(checkups: &Checkups) -> Option<Problem> {
     if !roster_of(&checkups.carriers).is_own_dns_record_stale(clock::mono()) {
         return None;
@@ -144,7 +151,8 @@ pub(super) fn stale_name_problem(checkups: &Checkups) -> Option<Problem> {
     Some(problem.with_cure("wait until the DNS cache has expired before you restart the next node"))
 }
 
-/// Runs after a checkup of `peer` has failed. If an outdated DNS answer is the cause, bypasses DNS for as long as necessary.
+/// Runs after a checkup of `peer` has failed. If an outdated DNS answer is the cause, bypasses DNS
+/// for as long as necessary.
 pub(super) async fn bypass_stale_name(checkups: &Checkups, node: BrokerId, peer: &Peer) {
     let (host, port) = split_host_port(&peer.member.address);
     let claimed = || checkups.claims.lock().address_of(clock::mono(), node, host);

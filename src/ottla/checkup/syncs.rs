@@ -1,4 +1,5 @@
-//! Finds out when this broker has synced what it acknowledged before the coordinators' topics began to wait for the disk (decision 0059).
+//! Finds out when this broker has synced what it acknowledged before the coordinators' topics began
+//! to wait for the disk (decision 0059).
 
 use std::sync::Arc;
 
@@ -34,15 +35,16 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
     }
 }
 
-/// Only the registered process may report, because the controller does not know yet whether its predecessor has crashed.
-/// A single broker has no elections that need the report.
+/// Only the registered process may report, because the controller does not know yet whether its
+/// predecessor has crashed. A single broker has no elections that need the report.
 fn may_report(broker: &Broker, image: &MetadataImage) -> bool {
     let registration = image.brokers().find(broker.id);
     let has_others = image.brokers().iter().any(|it| it.id != broker.id);
     has_others && registration.is_some_and(|it| Some(it.epoch) == broker.epoch())
 }
 
-/// Waits until the logs have flushed the records that they have now. The replicas request these flushes by themselves.
+/// Waits until the logs have flushed the records that they have now. The replicas request these
+/// flushes by themselves.
 async fn await_flushes(broker: &Broker, image: &MetadataImage) {
     let mut waiting = Vec::new();
     for topic in image.topics_inheriting_durability() {

@@ -1,4 +1,5 @@
-//! Applies the verdicts about this node's clock, reports them, and stores what the next run has to know.
+//! Applies the verdicts about this node's clock, reports them, and stores what the next run has to
+//! know.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,8 @@ use crate::telemetry::problems::{Code, Problem};
 const FILE: &str = "clock.json";
 const KEY: &str = "clock";
 const STORE_EVERY: Duration = Duration::from_mins(10);
-/// A confirmation holds for this long, so a jump between two verdicts can delete nothing more than this much too early.
+/// A confirmation holds for this long, so a jump between two verdicts can delete nothing more than
+/// this much too early.
 const CONFIRMED_FOR: Duration = Duration::from_secs(5);
 /// A start and a failover leave a node without a comparison for a shorter time.
 const UNCOMPARED_GRACE: Duration = Duration::from_secs(30);

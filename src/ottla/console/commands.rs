@@ -1,6 +1,7 @@
 //! The commands that pages may run, and the flags that each may have (pure).
 //!
-//! A command runs inside the node, so none here names a file, an address or a login, waits for a terminal or goes on for ever.
+//! A command runs inside the node, so none here names a file, an address or a login, waits for a
+//! terminal or goes on for ever.
 
 use serde::Deserialize;
 
@@ -148,7 +149,8 @@ pub struct CommandLine {
 }
 
 impl Request {
-    /// The internal topic that the command's search for a coordinator would create, and the kind of thing that it stores.
+    /// The internal topic that the command's search for a coordinator would create, and the kind of
+    /// thing that it stores.
     pub(crate) fn coordinator_topic(&self) -> Option<(&'static str, &'static str)> {
         match self.command.as_str() {
             "group describe" | "group reset-offsets" | "group redrive" => {

@@ -1,4 +1,5 @@
-//! What the pages know of each setting: its type, its legal words and its meaning. It is the same for every cluster.
+//! What the pages know of each setting: its type, its legal words and its meaning. It is the same
+//! for every cluster.
 
 use serde_json::{Map, Value, json};
 
@@ -9,7 +10,8 @@ use crate::config::{broker_keys, group_keys, topic_keys};
 pub(super) fn catalogue() -> String {
     let topic = topic_keys::TOPIC_KEYS.iter().map(|entry| entry.key);
     let mut broker = by_name(broker_keys::all());
-    // The sentence of such a broker setting only names the topic setting, whose own sentence says what it does.
+    // The sentence of such a broker setting only names the topic setting, whose own sentence says
+    // what it does.
     for entry in topic_keys::TOPIC_KEYS {
         for synonym in entry.synonyms {
             if let Some(Value::Object(about)) = broker.get_mut(synonym.broker) {

@@ -1,10 +1,14 @@
-//! Decides which requests get a place in the listener's queue, which connections are kept alive, and which one makes room. Pure.
+//! Decides which requests get a place in the listener's queue, which connections are kept alive,
+//! and which one makes room. Pure.
 //!
-//! - A request that has a place is never displaced. The queue is smaller than the number of connections, so some connections are
-//!   always left for probes and for refusals.
-//! - A request waits for a place on one of those connections, but gives it up when new connections have been kept waiting.
-//! - Neither one lane nor one address can fill the queue, so a registry that waits for its leader delays no metrics.
-//! - A connection is displaced only after it has had time to send a request, unless a flood of silent connections is under way.
+//! - A request that has a place is never displaced. The queue is smaller than the number of
+//!   connections, so some connections are always left for probes and for refusals.
+//! - A request waits for a place on one of those connections, but gives it up when new connections
+//!   have been kept waiting.
+//! - Neither one lane nor one address can fill the queue, so a registry that waits for its leader
+//!   delays no metrics.
+//! - A connection is displaced only after it has had time to send a request, unless a flood of
+//!   silent connections is under way.
 
 #[cfg(test)]
 mod tests;
@@ -17,9 +21,11 @@ use ottla_storage::time::MonoMillis;
 
 /// How long a request waits for a place, or for room for its body.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// How long a client may be silent before its connection can be displaced. One that opens many connections at once needs this time.
+/// How long a client may be silent before its connection can be displaced. One that opens many
+/// connections at once needs this time.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// The same between two requests. It is shorter, because clients expect a server to close an idle connection.
+/// The same between two requests. It is shorter, because clients expect a server to close an idle
+/// connection.
 const IDLE_PATIENCE: Duration = Duration::from_millis(500);
 /// A connection that is idle for so long no longer prevents others from being kept alive.
 const STALE_AFTER: Duration = Duration::from_secs(30);
@@ -32,7 +38,8 @@ const ADDRESS_FACTOR: usize = 4;
 /// The requests that wait for the same thing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
-    /// Health checks whose login has to be checked. They have some places beyond the queue. Other health checks need no place.
+    /// Health checks whose login has to be checked. They have some places beyond the queue. Other
+    /// health checks need no place.
     Probes,
     Monitoring,
     Console,
@@ -57,7 +64,8 @@ pub(super) enum Stage {
     Working(Place),
     /// Its answer is being sent, and it still has the place.
     Sending(Place),
-    /// The client has yet to take an answer that has no place, or to finish a body that nobody reads.
+    /// The client has yet to take an answer that has no place, or to finish a body that nobody
+    /// reads.
     Lagging,
     /// Between two requests.
     Idle,
@@ -73,7 +81,8 @@ impl Stage {
             Self::Sending(_) | Self::Lagging => Duration::from_secs(30),
             // The routes have shorter limits of their own, after which they answer.
             Self::Waiting | Self::Working(_) => Duration::from_mins(2),
-            // Most proxies close an idle connection sooner, so they do not send a request into one that is being closed.
+            // Most proxies close an idle connection sooner, so they do not send a request into one
+            // that is being closed.
             Self::Idle => Duration::from_mins(3),
         }
     }
@@ -120,7 +129,8 @@ pub(super) enum Full {
     Stopping,
 }
 
-/// How many of a listener's connections may have a place in the queue, and how many may be kept alive.
+/// How many of a listener's connections may have a place in the queue, and how many may be kept
+/// alive.
 fn share(connections_max: usize) -> usize {
     connections_max - connections_max / 4
 }
@@ -132,8 +142,8 @@ pub(super) fn body_bytes_max(memory_bytes: u64) -> usize {
         .clamp(10 << 20, 64 << 20)
 }
 
-/// Whether a request that has found no place tries again. `backlog_age` is how long new connections have been kept waiting. One of
-/// them may be a probe.
+/// Whether a request that has found no place tries again. `backlog_age` is how long new connections
+/// have been kept waiting. One of them may be a probe.
 pub(super) fn keeps_waiting(lane: Lane, waited: Duration, backlog_age: Duration) -> bool {
     lane != Lane::Probes && waited < WAIT_MAX && backlog_age < PATIENCE
 }
@@ -178,15 +188,15 @@ pub(super) fn admit(
     Ok(())
 }
 
-/// Whether a request with the place `held` may let its body grow beyond the budget. Only the largest body may, because bodies of unknown
-/// length would otherwise all wait for each other.
+/// Whether a request with the place `held` may let its body grow beyond the budget. Only the
+/// largest body may, because bodies of unknown length would otherwise all wait for each other.
 pub(super) fn may_overdraw(others: &[Connection], held: Place) -> bool {
     let mut places = others.iter().filter_map(|it| it.stage.place());
     held.body_bytes > 0 && places.all(|it| it.body_bytes <= held.body_bytes)
 }
 
-/// Whether a connection stays open after its answer. A crowded listener says in the answer that it closes the connection, because
-/// displacing it later could cross the client's next request.
+/// Whether a connection stays open after its answer. A crowded listener says in the answer that it
+/// closes the connection, because displacing it later could cross the client's next request.
 pub(super) fn keeps_alive(all: &[Connection], connections_max: usize, now: MonoMillis) -> bool {
     let is_stale = |it: &Connection| it.stage == Stage::Idle && now.since(it.since) >= STALE_AFTER;
     all.iter().filter(|it| !is_stale(it)).count() <= share(connections_max)
@@ -208,7 +218,8 @@ pub(super) fn to_displace(all: &[Connection], is_flooded: bool, now: MonoMillis)
     })
 }
 
-/// The oldest silent connection of the address that has the most of them, so that a flood displaces its own.
+/// The oldest silent connection of the address that has the most of them, so that a flood displaces
+/// its own.
 fn longest_silent(all: &[Connection]) -> Option<usize> {
     let mut counts = HashMap::<IpAddr, usize>::new();
     for silent in all.iter().filter(|it| it.stage.waits_for_client()) {
@@ -220,7 +231,8 @@ fn longest_silent(all: &[Connection]) -> Option<usize> {
     candidates.min_by_key(|&index| all[index].since)
 }
 
-/// Recognises a flood of silent connections. If the listener were patient with each of them, a probe would wait behind them all.
+/// Recognises a flood of silent connections. If the listener were patient with each of them, a
+/// probe would wait behind them all.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Flood {
     /// When the first of the silent connections was displaced.

@@ -61,7 +61,8 @@ pub(super) async fn serve(socket: TcpStream, peer: SocketAddr, seat: Seat, route
     }
 }
 
-/// Performs the handshake if the listener has TLS, and notes the client's certificates. `None` if it fails.
+/// Performs the handshake if the listener has TLS, and notes the client's certificates. `None` if
+/// it fails.
 async fn open(
     socket: TcpStream,
     client: &mut Client,
@@ -101,7 +102,8 @@ fn log_refusal(peer: SocketAddr, reason: &str) {
     tracing::warn!(%peer, reason, "authentication failed over HTTP");
 }
 
-/// Answers requests until one side ends the connection. `trust` is `None` if the client has shown no certificate.
+/// Answers requests until one side ends the connection. `trust` is `None` if the client has shown
+/// no certificate.
 async fn answer(
     stream: &mut Box<dyn Stream>,
     client: &Client,
@@ -123,7 +125,8 @@ async fn answer(
         Ok(intake.finish(&head, response).await)
     });
     let connection = http1::Builder::new()
-        // The seat has the time limits. hyper's would be the same for an idle connection as for an unfinished head.
+        // The seat has the time limits. hyper's would be the same for an idle connection as for an
+        // unfinished head.
         .header_read_timeout(None)
         .max_buf_size(HEAD_BYTES_MAX)
         .half_close(true)
@@ -133,7 +136,8 @@ async fn answer(
     }
 }
 
-/// Closes in stages (RFC 9112, section 9.6). Closing a socket with unread bytes resets it, and the client may lose the answer.
+/// Closes in stages (RFC 9112, section 9.6). Closing a socket with unread bytes resets it, and the
+/// client may lose the answer.
 async fn linger(stream: &mut Box<dyn Stream>, seat: &Seat) {
     seat.begin(match seat.stage() {
         Stage::Lagging => Stage::Lagging,
@@ -145,7 +149,8 @@ async fn linger(stream: &mut Box<dyn Stream>, seat: &Seat) {
     while stream.read(&mut discarded).await.is_ok_and(|it| it > 0) {}
 }
 
-/// Tells the seat what hyper does not report: that a request begins to arrive, and that an answer has been written.
+/// Tells the seat what hyper does not report: that a request begins to arrive, and that an answer
+/// has been written.
 struct Watched<'a> {
     stream: &'a mut Box<dyn Stream>,
     seat: &'a Seat,

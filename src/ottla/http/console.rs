@@ -1,7 +1,9 @@
 //! The console's paths: its files, which hold no data and are for everybody, and `/console/api`.
 //!
-//! - Every call of the API is a POST of JSON. So a browser names the page's origin, and asks first if that is another one.
-//! - The pages' policy lets them run only the console's own scripts, turn no text into markup, and be framed by nobody.
+//! - Every call of the API is a POST of JSON. So a browser names the page's origin, and asks first
+//!   if that is another one.
+//! - The pages' policy lets them run only the console's own scripts, turn no text into markup, and
+//!   be framed by nobody.
 
 use std::sync::Arc;
 
@@ -148,7 +150,8 @@ impl ConsoleRoutes {
                     address: client.address.ip(),
                 };
                 let access = &guard.security.access;
-                // A page that opens during the start should not hide anything for as long as it stays open.
+                // A page that opens during the start should not hide anything for as long as it
+                // stays open.
                 let may = |operation| {
                     access.is_too_early_for(&principal)
                         || access.permits(caller, operation, Resource::Cluster)

@@ -127,7 +127,8 @@ impl Guard {
         encryption.principal(own.filter(|_| logins.is_certificate_enough()))
     }
 
-    /// The client as the console and the registry see it. They take its certificate as a login only if the operator has chosen that.
+    /// The client as the console and the registry see it. They take its certificate as a login only
+    /// if the operator has chosen that.
     pub(super) fn for_data(&self, client: &Client) -> Client {
         Client {
             certified: client
@@ -169,7 +170,8 @@ impl Guard {
     }
 
     async fn log_in(&self, header: &HeaderValue, client: &Client) -> Result<Identity, Refusal> {
-        // From before the check, so that a password which is changed meanwhile is not remembered as right.
+        // From before the check, so that a password which is changed meanwhile is not remembered as
+        // right.
         let passwords_of = self.security.http.users.passwords();
         if let Some(identity) = client.password.recall(header, &passwords_of) {
             return Ok(identity);
@@ -194,7 +196,8 @@ impl Guard {
                 .ok_or_else(malformed)?;
             let (user, password) = text.split_once(':').ok_or_else(malformed)?;
             let identity = logins.check_password(user, password).await?;
-            // Otherwise the password may be right only for as long as a client listener trusts the certificate.
+            // Otherwise the password may be right only for as long as a client listener trusts the
+            // certificate.
             if client.certificates.is_empty() {
                 let passwords = passwords_of(&identity.principal);
                 client.password.note(header, identity.clone(), passwords);

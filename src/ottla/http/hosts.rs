@@ -1,13 +1,16 @@
-//! Keeps web pages away from the listener. A page of another site sends its `Origin`; one whose name was pointed at this machine
-//! (DNS rebinding) sends that name as `Host`.
+//! Keeps web pages away from the listener. A page of another site sends its `Origin`; one whose
+//! name was pointed at this machine (DNS rebinding) sends that name as `Host`.
 //!
-//! A proxy may change `Host`, so that it differs from the `Origin` of the listener's own pages. Two other headers then show that a
-//! request stays within its origin. A rebound page can send both, so they count only if the origin has an allowed name.
+//! A proxy may change `Host`, so that it differs from the `Origin` of the listener's own pages. Two
+//! other headers then show that a request stays within its origin. A rebound page can send both, so
+//! they count only if the origin has an allowed name.
 //!
-//! - `Sec-Fetch-Site`, which no script can set. Browsers send it only to HTTPS and loopback addresses.
-//! - [`SECRET`], whose value the console reads with a GET. Another origin cannot read it, even if a proxy allows CORS: a GET whose
-//!   answer it could read has an `Origin`, and is refused here. The browser's own requests for the console's scripts have an `Origin`
-//!   but cannot have this header, so they pass without it. Those files hold no data.
+//! - `Sec-Fetch-Site`, which no script can set. Browsers send it only to HTTPS and loopback
+//!   addresses.
+//! - [`SECRET`], whose value the console reads with a GET. Another origin cannot read it, even if a
+//!   proxy allows CORS: a GET whose answer it could read has an `Origin`, and is refused here. The
+//!   browser's own requests for the console's scripts have an `Origin` but cannot have this header,
+//!   so they pass without it. Those files hold no data.
 
 use std::net::IpAddr;
 
@@ -62,7 +65,8 @@ impl Hosts {
         is_console_file: bool,
     ) -> Result<(), String> {
         let fetch_site = text(headers, FETCH_SITE).unwrap_or_default();
-        // This comes first, because a `Host` that has lost its port equals the origin of a page on the default port.
+        // This comes first, because a `Host` that has lost its port equals the origin of a page on
+        // the default port.
         let is_foreign = matches!(fetch_site.as_str(), "same-site" | "cross-site");
         let site = origin.split_once("://").map(|(_, site)| site);
         let Some(site) = site.filter(|site| !is_foreign && !site.is_empty()) else {
@@ -74,7 +78,8 @@ impl Hosts {
         let is_known = if fetch_site == "same-origin" {
             self.allows(site)
         } else if is_console_file || self.has_secret(headers) {
-            // A rebound page can read the secret and pass it on, so an arbitrary IP address is not enough here.
+            // A rebound page can read the secret and pass it on, so an arbitrary IP address is not
+            // enough here.
             name_of(site).is_some_and(|name| self.lists(&name) || Some(name) == name_of(host))
         } else {
             // Only a console sends a secret, and each node has its own.
@@ -176,8 +181,8 @@ mod tests {
         }
     }
 
-    /// The words of `sign` are `console` for the secret, `guess` for a wrong one, `file` for one of the console's files, and a value of
-    /// `Sec-Fetch-Site`.
+    /// The words of `sign` are `console` for the secret, `guess` for a wrong one, `file` for one of
+    /// the console's files, and a value of `Sec-Fetch-Site`.
     fn behind_proxy(host: &str, origin: &str, sign: &str) -> Result<(), String> {
         let mut headers = HeaderMap::new();
         headers.insert(HOST, host.parse().unwrap());

@@ -1,8 +1,9 @@
 //! How a route takes a place in the listener's queue, and reads the body of its request.
 //!
-//! A route calls [`Intake::enter`] before it waits for anything, which includes a login. It calls [`Intake::read_body`] only once
-//! the client is known to be allowed. It answers an [`IntakeError`] in its own format, and the listener does the rest: it adds
-//! `Retry-After`, discards an unread body, and frees the place.
+//! A route calls [`Intake::enter`] before it waits for anything, which includes a login. It calls
+//! [`Intake::read_body`] only once the client is known to be allowed. It answers an [`IntakeError`]
+//! in its own format, and the listener does the rest: it adds `Retry-After`, discards an unread
+//! body, and frees the place.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,7 +21,8 @@ use super::routes::Response;
 use super::seats::Seat;
 
 const BODY_WITHIN: Duration = Duration::from_secs(30);
-/// How long an answer waits for the end of a body that nobody reads. After that the connection cannot be used again.
+/// How long an answer waits for the end of a body that nobody reads. After that the connection
+/// cannot be used again.
 const DISCARD_WITHIN: Duration = Duration::from_secs(1);
 pub(super) const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
 
@@ -99,7 +101,8 @@ impl<'a> Intake<'a> {
         .await
     }
 
-    /// Reads the whole body, which counts against the listener's memory until the request is answered.
+    /// Reads the whole body, which counts against the listener's memory until the request is
+    /// answered.
     pub(super) async fn read_body(
         &mut self,
         lane: Lane,
@@ -126,7 +129,8 @@ impl<'a> Intake<'a> {
         Ok(bytes.into())
     }
 
-    /// Makes room for `more` bytes. The queue counts the capacity, which doubles while a body of unknown length grows.
+    /// Makes room for `more` bytes. The queue counts the capacity, which doubles while a body of
+    /// unknown length grows.
     async fn reserve(
         &mut self,
         bytes: &mut Vec<u8>,
@@ -175,7 +179,8 @@ impl<'a> Intake<'a> {
         }
     }
 
-    /// Prepares the route's `response` for sending, and decides whether the connection stays open after it.
+    /// Prepares the route's `response` for sending, and decides whether the connection stays open
+    /// after it.
     pub(super) async fn finish(mut self, request: &Parts, mut response: Response) -> Response {
         if self.was_busy && response.status() == StatusCode::SERVICE_UNAVAILABLE {
             response

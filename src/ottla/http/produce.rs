@@ -1,7 +1,10 @@
-//! Produces records over HTTP: a plain body as one record, and the produce calls of Confluent's REST Proxy (decision 0054).
+//! Produces records over HTTP: a plain body as one record, and the produce calls of Confluent's
+//! REST Proxy (decision 0054).
 //!
-//! - The records take the broker's Produce handler in their user's name, so the rules of the Kafka port apply to them (A1).
-//! - A record gets an offset only after `acks=all`, and "not written" is said only if that is certain. See [`verdict`].
+//! - The records take the broker's Produce handler in their user's name, so the rules of the Kafka
+//!   port apply to them (A1).
+//! - A record gets an offset only after `acks=all`, and "not written" is said only if that is
+//!   certain. See [`verdict`].
 //! - Large bodies and all schemas are handled by [`thread_pool`], so that they delay no probe.
 
 mod access;
@@ -273,7 +276,8 @@ impl ProduceRoutes {
         })
     }
 
-    /// Encodes a copy of the records if the request would create its topic or register a schema, so that a mismatch leaves neither behind.
+    /// Encodes a copy of the records if the request would create its topic or register a schema, so
+    /// that a mismatch leaves neither behind.
     async fn rehearse(
         &self,
         admitted: &Admitted<'_>,
@@ -446,7 +450,8 @@ fn access_facts(
     }
 }
 
-/// The leader checks this again. Checking it here keeps others from having a body read, a topic created or a schema registered.
+/// The leader checks this again. Checking it here keeps others from having a body read, a topic
+/// created or a schema registered.
 fn authorize(guard: &Guard, user: &User, topic: &str) -> Result<(), Refusal> {
     let access = &guard.security.access;
     let principal = &*user.principal;
@@ -472,7 +477,8 @@ fn existing_topic(broker: &Broker, name: &str) -> Option<Arc<TopicImage>> {
     topic.filter(|it| it.partition_count() > 0).cloned()
 }
 
-/// A missing topic is created if a Kafka producer of this user would create it. The caller limits the wait for that.
+/// A missing topic is created if a Kafka producer of this user would create it. The caller limits
+/// the wait for that.
 async fn find_topic(
     broker: &Broker,
     client: &ottla_client::Client,
@@ -482,7 +488,8 @@ async fn find_topic(
     if let Some(topic) = find() {
         return Ok(topic);
     }
-    // A broker also calls a topic unknown while it is being created, and until the broker has applied the creation.
+    // A broker also calls a topic unknown while it is being created, and until the broker has
+    // applied the creation.
     let may_appear =
         broker.config.broker.auto_create_topics && !is_internal(name) && name != REGISTRY_TOPIC;
     loop {

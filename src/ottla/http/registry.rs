@@ -1,4 +1,5 @@
-//! The schema registry's paths. This file finds out who calls and reads the body; the broker does the rest.
+//! The schema registry's paths. This file finds out who calls and reads the body; the broker does
+//! the rest.
 
 use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::http::request::Parts;

@@ -1,5 +1,6 @@
-//! What a kept connection remembers of its client's login, because checking it for every request would be slow. Neither a password nor
-//! a certificate stays valid on a connection after it has been revoked.
+//! What a kept connection remembers of its client's login, because checking it for every request
+//! would be slow. Neither a password nor a certificate stays valid on a connection after it has
+//! been revoked.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -15,7 +16,8 @@ use super::guard::{Client, Guard};
 use crate::clock;
 use crate::security::users::{Identity, Passwords, Refusal};
 
-/// A certificate may expire, or a client listener may stop trusting it, without a change to this listener's stores.
+/// A certificate may expire, or a client listener may stop trusting it, without a change to this
+/// listener's stores.
 const TRUST_FOR: Duration = Duration::from_secs(10);
 
 /// The last password that was right on a connection. Hashing it again would take milliseconds.
@@ -45,8 +47,8 @@ impl LastPassword {
         });
     }
 
-    /// The user, if `header` is the same as before and so are the user's stored passwords. A proxy sends the requests of many users
-    /// over one connection.
+    /// The user, if `header` is the same as before and so are the user's stored passwords. A proxy
+    /// sends the requests of many users over one connection.
     pub(super) fn recall(
         &self,
         header: &HeaderValue,

@@ -49,7 +49,8 @@ pub(super) struct Routes {
     monitor: Arc<Monitor>,
     console: ConsoleRoutes,
     produce: ProduceRoutes,
-    /// Each kind has its own permits: alerts and bundles do not wait for slow readers of large pages.
+    /// Each kind has its own permits: alerts and bundles do not wait for slow readers of large
+    /// pages.
     node_pages: Arc<Semaphore>,
     partition_pages: Arc<Semaphore>,
     dumps: Arc<Semaphore>,

@@ -1,4 +1,5 @@
-//! The open connections of one listener. It tracks the stage of each, and carries out what [`admission`] decides.
+//! The open connections of one listener. It tracks the stage of each, and carries out what
+//! [`admission`] decides.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -17,7 +18,8 @@ use super::admission::{self, Connection, Flood, Full, Place, Stage};
 use crate::clock;
 use crate::monitor::HttpCounts;
 
-/// How often a full listener checks whether a connection has been silent for long enough, or a request can have a place.
+/// How often a full listener checks whether a connection has been silent for long enough, or a
+/// request can have a place.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
@@ -64,7 +66,8 @@ impl Seats {
         })
     }
 
-    /// Waits until there is room for a new connection. Later ones wait in the kernel's backlog, where they take no descriptor.
+    /// Waits until there is room for a new connection. Later ones wait in the kernel's backlog,
+    /// where they take no descriptor.
     pub(super) async fn take(self: &Rc<Self>, address: IpAddr) -> Seat {
         while self.open.borrow().len() >= self.count_max {
             let now = clock::mono();
@@ -136,7 +139,8 @@ impl Seat {
         }
     }
 
-    /// Takes a place in the queue, or replaces the one that the request has. Waits a while if there is none.
+    /// Takes a place in the queue, or replaces the one that the request has. Waits a while if there
+    /// is none.
     pub(super) async fn hold(&self, place: Place) -> Result<(), Full> {
         let seats = &self.seats;
         let address = self.entry.connection.get().address;
@@ -200,7 +204,8 @@ impl Seat {
         }
     }
 
-    /// Returns the reason when the connection has to be closed. Poll it after the future that changes the stage, in the same task.
+    /// Returns the reason when the connection has to be closed. Poll it after the future that
+    /// changes the stage, in the same task.
     pub(super) async fn lost(&self) -> &'static str {
         tokio::select! {
             biased;
@@ -209,7 +214,8 @@ impl Seat {
         }
     }
 
-    /// Moves its timer when it is polled, so neither an idle connection nor a change of stage wakes the thread.
+    /// Moves its timer when it is polled, so neither an idle connection nor a change of stage wakes
+    /// the thread.
     async fn timed_out(&self) {
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         let mut deadline = None;

@@ -1,7 +1,8 @@
-//! Who is signed in to the console. A session is a random token that the page sends in a header: unlike a cookie, no browser sends
-//! it by itself, or to another port.
+//! Who is signed in to the console. A session is a random token that the page sends in a header:
+//! unlike a cookie, no browser sends it by itself, or to another port.
 //!
-//! It ends when it is idle for long, with its token, and as soon as its user's password is changed or deleted.
+//! It ends when it is idle for long, with its token, and as soon as its user's password is changed
+//! or deleted.
 
 use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard};

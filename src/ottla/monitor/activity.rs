@@ -1,4 +1,5 @@
-//! Rates and lag for `ottla top` and the console. However many ask, each kind of rows is computed once a second at most.
+//! Rates and lag for `ottla top` and the console. However many ask, each kind of rows is computed
+//! once a second at most.
 
 use std::hash::Hash;
 use std::sync::{Arc, MutexGuard};
@@ -36,7 +37,8 @@ pub(super) struct Samples {
     history: Mutex<History>,
 }
 
-/// Counters, and their row without its rates. Counters without a row are kept for when they have one.
+/// Counters, and their row without its rates. Counters without a row are kept for when they have
+/// one.
 type Reading<K, T> = (K, [u64; 3], Option<T>);
 
 /// The latest rows, and when they were made.
@@ -258,7 +260,8 @@ pub(super) fn size_with_remote_log(
         View::Led(led) if home.is_some_and(|dir| broker.replicas.answers(dir)) => {
             remote.bytes.saturating_add(led.log.size_from(uploaded))
         }
-        // The overlap of the local and the remote log is unknown until the first round of uploads opens the log.
+        // The overlap of the local and the remote log is unknown until the first round of uploads
+        // opens the log.
         _ => remote.bytes.max(local_bytes),
     }
 }

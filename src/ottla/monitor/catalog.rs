@@ -1,6 +1,7 @@
 //! Every metric: its type, labels, names and meaning. docs/metrics.md is made of this table.
 //!
-//! Names that begin with `kafka_` are those of the JMX exporter and of `kafka_exporter`. A name, once released, stays.
+//! Names that begin with `kafka_` are those of the JMX exporter and of `kafka_exporter`. A name,
+//! once released, stays.
 
 /// One row of the table.
 pub(super) struct Description {

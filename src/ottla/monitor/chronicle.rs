@@ -207,11 +207,13 @@ impl Chronicle {
         entries
     }
 
-    /// Marks the points at which whole groups may be missing, because no coordinator listed them or because a crash lost the samples.
+    /// Marks the points at which whole groups may be missing, because no coordinator listed them or
+    /// because a crash lost the samples.
     fn read_missing_groups(&self, query: &Query) -> Series {
         let mut series = self.broker.read(Figure::UnknownLag, query);
         for crash in self.events.iter().filter(|it| it.kind == EventKind::Crash) {
-            // The crash came before the next save, and other brokers took the groups over soon after.
+            // The crash came before the next save, and other brokers took the groups over soon
+            // after.
             let taken_over_ms = crash.since_ms + Span::Day.step_ms() + STEP_MS;
             let until_ms = crash
                 .until_ms

@@ -1,7 +1,7 @@
 //! The metrics that clients have pushed, as series of Prometheus.
 //!
-//! Whatever a client sends, its names begin with [`PREFIX`], which no name of the catalog does; the labels that say who it is are
-//! the node's; and no series is on the page twice.
+//! Whatever a client sends, its names begin with [`PREFIX`], which no name of the catalog does; the
+//! labels that say who it is are the node's; and no series is on the page twice.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -47,7 +47,8 @@ fn write_pushed(page: &mut Page, clients: Vec<ClientInstance>) {
     }
 }
 
-/// What stands between the braces. Sets of labels that Prometheus takes for the same give the same text.
+/// What stands between the braces. Sets of labels that Prometheus takes for the same give the same
+/// text.
 fn labels(client: &ClientInstance, metric: &PushedMetric) -> String {
     let own = [
         &client.client_id,

@@ -21,11 +21,13 @@ pub(super) struct Coverage {
     pub(super) excess_groups: usize,
     /// Groups whose coordinator, or one of whose leaders, did not answer in time.
     pub(super) late_groups: usize,
-    /// Those of the late groups that are missing altogether. The others have partitions whose lag is unknown.
+    /// Those of the late groups that are missing altogether. The others have partitions whose lag
+    /// is unknown.
     pub(super) unsurveyed_groups: usize,
     /// Partitions of the offsets topic whose groups are not even counted.
     pub(super) silent_coordinators: usize,
-    /// Whether time ran out for one of those. The others are loading, or have a problem of their own.
+    /// Whether time ran out for one of those. The others are loading, or have a problem of their
+    /// own.
     pub(super) is_census_late: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The state of a node for a bug report. It is for people to read: its form may change. It has no records and no secrets.
+//! The state of a node for a bug report. It is for people to read: its form may change. It has no
+//! records and no secrets.
 
 use serde_json::{Value, json};
 

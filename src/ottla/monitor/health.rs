@@ -1,7 +1,9 @@
-//! Whether a node has started, and whether it is ready. Neither answer waits for a disk or another node.
+//! Whether a node has started, and whether it is ready. Neither answer waits for a disk or another
+//! node.
 //!
-//! Ready means that a rolling restart may go on to the next node. The metadata that say so are new enough, because they show
-//! this process's registration, which took the last process out of every in-sync set.
+//! Ready means that a rolling restart may go on to the next node. The metadata that say so are new
+//! enough, because they show this process's registration, which took the last process out of every
+//! in-sync set.
 
 use std::sync::atomic::Ordering;
 
@@ -45,16 +47,18 @@ pub struct Health {
     pub status: String,
     logs_to_recover: usize,
     logs_recovered: usize,
-    /// A damaged replica makes the node unready only by leaving its in-sync set. As the last member it stays in the set, because
-    /// an unready node would stop serving the intact records too.
+    /// A damaged replica makes the node unready only by leaving its in-sync set. As the last member
+    /// it stays in the set, because an unready node would stop serving the intact records too.
     damaged_replicas: usize,
-    /// Problems with the object store. They never make the node unready, because it still serves its local records. Their texts
-    /// may quote the store's answers, and probes may be anonymous, so only the number is here.
+    /// Problems with the object store. They never make the node unready, because it still serves
+    /// its local records. Their texts may quote the store's answers, and probes may be anonymous,
+    /// so only the number is here.
     remote_problems: usize,
 }
 
 impl Monitor {
-    /// Always ok: a node that can't go on ends by itself, and a restart does not help one that is slow.
+    /// Always ok: a node that can't go on ends by itself, and a restart does not help one that is
+    /// slow.
     pub fn liveness(&self) -> Health {
         Health {
             ok: true,
@@ -116,7 +120,8 @@ impl Monitor {
         }
     }
 
-    /// A rolling restart that outran a DNS cache would leave clients without any broker that they can reach (decision 0057).
+    /// A rolling restart that outran a DNS cache would leave clients without any broker that they
+    /// can reach (decision 0057).
     fn check_own_name(&self) -> Result<(), String> {
         if self.roster().is_own_dns_record_stale(crate::clock::mono()) {
             return Err(
@@ -180,8 +185,9 @@ fn check_broker(broker: &Broker) -> Result<(), String> {
     Err(format!("not in sync: {named}"))
 }
 
-/// A replica that a reassignment adds is not relied on yet. One that it removes is, until the others make up the replication
-/// factor without it. An only replica has nobody to catch up with, and the restart of another node cannot harm it.
+/// A replica that a reassignment adds is not relied on yet. One that it removes is, until the
+/// others make up the replication factor without it. An only replica has nobody to catch up with,
+/// and the restart of another node cannot harm it.
 fn is_behind(partition: &PartitionImage, me: BrokerId) -> bool {
     let is_replaced = partition.removing_replicas.contains(&me) && !partition.is_under_replicated();
     partition.is_settled(me)

@@ -1,4 +1,5 @@
-//! The lag of each group over the last hour, and how fast it reads (pure). It is in the coordinator's memory only.
+//! The lag of each group over the last hour, and how fast it reads (pure). It is in the
+//! coordinator's memory only.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::telemetry::history::STEP_MS;
 const STEP: Duration = Duration::from_millis(STEP_MS.unsigned_abs());
 const SPAN: Duration = Duration::from_hours(1);
 const POINTS_MAX: usize = 256;
-/// A busy coordinator can miss a survey. A group is forgotten when more than so many in a row lack it.
+/// A busy coordinator can miss a survey. A group is forgotten when more than so many in a row lack
+/// it.
 const MISSES_MAX: u32 = 4;
 
 /// Time in milliseconds since 1970, and lag.
@@ -49,7 +51,8 @@ impl History {
         self.0.get(group)?.rate
     }
 
-    /// How far these offsets of a group are ahead of those of the last step, if that step had the group.
+    /// How far these offsets of a group are ahead of those of the last step, if that step had the
+    /// group.
     pub(super) fn rise_to(&self, group: &str, offsets: &[(TopicPartition, i64)]) -> Option<u64> {
         let watched = self.0.get(group).filter(|it| it.steps == 0)?;
         Some(rise(&watched.offsets, offsets))

@@ -1,8 +1,9 @@
-//! The lag of the groups that this node coordinates: their committed offsets from the coordinators, and what lies behind those from
-//! the leaders of the partitions. Lag that a leader does not tell in time is unknown, never zero.
+//! The lag of the groups that this node coordinates: their committed offsets from the coordinators,
+//! and what lies behind those from the leaders of the partitions. Lag that a leader does not tell
+//! in time is unknown, never zero.
 //!
-//! The groups are measured in rounds, the most important first. A round is one short step for the coordinators' thread, and if time
-//! runs out, only the last groups lack their lag.
+//! The groups are measured in rounds, the most important first. A round is one short step for the
+//! coordinators' thread, and if time runs out, only the last groups lack their lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +26,8 @@ use crate::wire::backlog::{Backlog, POSITIONS_MAX, Position, decode_answer, enco
 
 /// The time limit for all lookups: below the timeout of a scraper that comes every second.
 const WITHIN: Duration = Duration::from_millis(700);
-/// A round ends once it has this many groups and offsets together. A request of a client may wait for a whole round.
+/// A round ends once it has this many groups and offsets together. A request of a client may wait
+/// for a whole round.
 const ROUND_SIZE: usize = 2_000;
 
 /// A group, and what it has not read.
@@ -197,7 +199,8 @@ impl Measurement<'_> {
         }
     }
 
-    /// Waits for the lookups, and returns the indexes of the groups that still wait for one at the deadline.
+    /// Waits for the lookups, and returns the indexes of the groups that still wait for one at the
+    /// deadline.
     async fn collect_backlogs(&mut self) -> BTreeSet<usize> {
         while let Ok(Some(answer)) = timeout_at(self.deadline, self.calls.join_next()).await {
             let Ok((key, backlogs)) = answer else {
@@ -208,7 +211,8 @@ impl Measurement<'_> {
                 self.groups[group].backlogs[at] = backlog;
             }
         }
-        // A call that runs into its own timeout gives its connection up; one that is dropped would not.
+        // A call that runs into its own timeout gives its connection up; one that is dropped would
+        // not.
         self.calls.detach_all();
         let places = self.unanswered.values().flatten();
         places.map(|(group, _)| *group).collect_tree()

@@ -1,4 +1,5 @@
-//! Metrics of data directories and logs. No log is opened for them, and a disk that is known to hang is not asked.
+//! Metrics of data directories and logs. No log is opened for them, and a disk that is known to
+//! hang is not asked.
 
 use std::collections::HashMap;
 
@@ -11,7 +12,8 @@ use crate::replica::stats::Extent;
 use crate::replica::view::View;
 use crate::replica::{Replica, ReplicaKey, Replicas};
 
-/// The sizes of closed logs at the last scrape, by log and start offset: only retention changes a closed log.
+/// The sizes of closed logs at the last scrape, by log and start offset: only retention changes a
+/// closed log.
 pub(super) type ClosedSizes = HashMap<(ReplicaKey, Offset), u64>;
 
 pub(super) fn of_directories(page: &mut Page, broker: &Broker) {
@@ -47,7 +49,8 @@ pub(super) fn of_partitions(page: &mut Page, broker: &Broker, known: &ClosedSize
     })
 }
 
-/// Visits each replica with the offsets of its whole log, remote and local, and the bytes of its local log. Returns what the next call should know.
+/// Visits each replica with the offsets of its whole log, remote and local, and the bytes of its
+/// local log. Returns what the next call should know.
 pub(super) fn for_each_log(
     broker: &Broker,
     known: &ClosedSizes,

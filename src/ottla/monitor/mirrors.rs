@@ -1,4 +1,5 @@
-//! Metrics of mirrors. Each partition is reported by its leader, and the sync by the broker that runs it.
+//! Metrics of mirrors. Each partition is reported by its leader, and the sync by the broker that
+//! runs it.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Samples in the text format of Prometheus, version 0.0.4. They may come in any order; the page has each name in one piece.
+//! Samples in the text format of Prometheus, version 0.0.4. They may come in any order; the page
+//! has each name in one piece.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write as _};
@@ -104,7 +105,8 @@ impl Page {
         self.line(metric, "_count", &[label], &histogram.count());
     }
 
-    /// Adds all samples of a metric that clients have pushed: each is its labels, as they stand between the braces, and its value.
+    /// Adds all samples of a metric that clients have pushed: each is its labels, as they stand
+    /// between the braces, and its value.
     pub(super) fn pushed(&mut self, name: &str, samples: &BTreeMap<String, f64>) {
         if self.wanted.has(name) {
             let text = &mut self.pushed;

@@ -1,4 +1,5 @@
-//! The records of share groups by state. Records after a start offset may be finished, so the distance to the log's end is not the lag.
+//! The records of share groups by state. Records after a start offset may be finished, so the
+//! distance to the log's end is not the lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,8 +16,8 @@ use crate::wire::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsResponseTopic as Topic,
 };
 
-/// The sums over a group's partitions. A figure that one partition lacks is left out, because a partial sum would look like a
-/// counter that has been reset.
+/// The sums over a group's partitions. A figure that one partition lacks is left out, because a
+/// partial sum would look like a counter that has been reset.
 pub(super) type Counts = Vec<(Metric, u64)>;
 
 /// Reads a figure, which is negative if it is unknown.
@@ -33,7 +34,8 @@ const FIGURES: [(Metric, Figure); 8] = [
     (Metric::ShareIncomplete, |it| it.incomplete_letters),
 ];
 
-/// Each share group takes a call of its own. Calls beyond these wait for a permit, and are not made after the deadline.
+/// Each share group takes a call of its own. Calls beyond these wait for a permit, and are not made
+/// after the deadline.
 const CALLS_MAX: usize = 128;
 
 /// The calls for the share groups of one measurement.
@@ -72,7 +74,8 @@ impl Counting {
         }
     }
 
-    /// Replaces the share groups' lag in records. Returns the indexes of those without an answer by the deadline, whose lag is unknown.
+    /// Replaces the share groups' lag in records. Returns the indexes of those without an answer by
+    /// the deadline, whose lag is unknown.
     pub(super) async fn finish(
         mut self,
         groups: &mut [GroupLag],

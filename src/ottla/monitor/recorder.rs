@@ -1,4 +1,5 @@
-//! Samples a broker every 15 seconds, and stores its chronicle every five minutes and at a shutdown (decision 0056).
+//! Samples a broker every 15 seconds, and stores its chronicle every five minutes and at a shutdown
+//! (decision 0056).
 //!
 //! Between two saves, an idle broker visits only the replicas that groups have offsets in.
 
@@ -34,7 +35,8 @@ struct GroupSample {
 pub(super) struct Recorder {
     /// Notified when the node begins to serve clients.
     pub(super) serving: Notify,
-    /// `None` until the stored history is loaded, and again after a shutdown. Queries and saves use it outside the lock.
+    /// `None` until the stored history is loaded, and again after a shutdown. Queries and saves use
+    /// it outside the lock.
     chronicle: Mutex<Option<Arc<Chronicle>>>,
     meter: Mutex<Option<Meter>>,
     /// Held during a save, so that none overlaps or follows the last one.
@@ -125,7 +127,8 @@ impl Monitor {
             let number = next_sample().await;
             let is_save_due =
                 save.is_none() || number.is_multiple_of(Span::Day.samples_per_point());
-            // Retention and compaction change neither of these, so the sizes are also measured before each save.
+            // Retention and compaction change neither of these, so the sizes are also measured
+            // before each save.
             let total = &self.counters.traffic.total;
             let written = total.bytes_in.get() + total.replication_bytes_in.get();
             let state = Some((written, broker.metadata.image().version()));
@@ -144,7 +147,8 @@ impl Monitor {
         }
     }
 
-    /// Stops recording and stores the history. Call it before the replicas are closed, because they own the topics' counters.
+    /// Stops recording and stores the history. Call it before the replicas are closed, because they
+    /// own the topics' counters.
     pub(crate) fn end_history(self: &Arc<Self>) {
         let monitor = Arc::clone(self);
         let (done, finished) = mpsc::sync_channel(1);

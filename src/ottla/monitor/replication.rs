@@ -1,4 +1,5 @@
-//! Metrics of in-sync sets and followers. A partition is reported by its leader, or by the controller while it has none.
+//! Metrics of in-sync sets and followers. A partition is reported by its leader, or by the
+//! controller while it has none.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

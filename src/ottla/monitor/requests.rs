@@ -1,6 +1,7 @@
 //! Metrics of requests, connections and data cores.
 //!
-//! Kafka has some as gauges over the recent past. Here those are the difference between the counters and an earlier scrape's.
+//! Kafka has some as gauges over the recent past. Here those are the difference between the
+//! counters and an earlier scrape's.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The background jobs that use a node's replicas. At shutdown, the jobs are told to stop before the node closes its logs.
+//! The background jobs that use a node's replicas. At shutdown, the jobs are told to stop before
+//! the node closes its logs.
 
 use std::io;
 use std::sync::Arc;
@@ -13,13 +14,15 @@ use crate::broker::{
 };
 use crate::net::peers::PeerPool;
 
-/// The nice value of the scrubber, the thread that verifies logs in the background. 19 is the lowest priority.
+/// The nice value of the scrubber, the thread that verifies logs in the background. 19 is the
+/// lowest priority.
 const SCRUBBER_NICENESS: i32 = 19;
 
 #[derive(Debug)]
 pub(super) struct BackgroundJobs {
     awaited_jobs: Runner,
-    /// The jobs that `stop` does not wait for, because they may be in the middle of a slow call to a disk or an object store.
+    /// The jobs that `stop` does not wait for, because they may be in the middle of a slow call to
+    /// a disk or an object store.
     detached_jobs: Runner,
 }
 
@@ -34,7 +37,8 @@ impl BackgroundJobs {
         let mut awaited_jobs = Runner::new(problems);
         let mut detached_jobs = Runner::new(problems);
 
-        // The thread that sends transaction markers also runs the pool of connections to other brokers.
+        // The thread that sends transaction markers also runs the pool of connections to other
+        // brokers.
         let own = broker.clone();
         let runtime = awaited_jobs.start("markers", Needs::Sockets, || {
             transactions::send_markers(own)
@@ -64,7 +68,8 @@ impl BackgroundJobs {
         })
     }
 
-    /// Stops the jobs. Transaction markers that have not been written yet are left to the next coordinator.
+    /// Stops the jobs. Transaction markers that have not been written yet are left to the next
+    /// coordinator.
     pub(super) fn stop(self) {
         drop(self.detached_jobs);
         self.awaited_jobs.stop();
@@ -81,8 +86,8 @@ async fn run_replica_maintenance(broker: Arc<Broker>) {
     );
 }
 
-/// Watches for problems, runs the background work of share groups and the schema registry, and returns free memory to the system. Starts
-/// mirroring and tiering once they are needed.
+/// Watches for problems, runs the background work of share groups and the schema registry, and
+/// returns free memory to the system. Starts mirroring and tiering once they are needed.
 async fn run_supervisor(
     broker: Arc<Broker>,
     mut mirrors: Mirrors,

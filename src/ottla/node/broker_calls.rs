@@ -1,8 +1,10 @@
-//! Passes calls that arrive on the quorum listener to the controller and to the broker's handlers. Most callers are brokers that use this
-//! node as their controller.
+//! Passes calls that arrive on the quorum listener to the controller and to the broker's handlers.
+//! Most callers are brokers that use this node as their controller.
 //!
-//! - When a registered broker's heartbeat connection closes, the controller probes whether that broker is still running.
-//! - A forwarded request goes to the same handler as a request from this node's own clients, and is never forwarded again.
+//! - When a registered broker's heartbeat connection closes, the controller probes whether that
+//!   broker is still running.
+//! - A forwarded request goes to the same handler as a request from this node's own clients, and is
+//!   never forwarded again.
 
 use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
@@ -23,10 +25,12 @@ use crate::wire::envelope::{Answer, ForwardCall};
 use crate::wire::header::RequestHeader;
 use crate::wire::reader::Reader;
 
-/// The name of this module's logger. Operators may have configured it, so it does not follow the file's name.
+/// The name of this module's logger. Operators may have configured it, so it does not follow the
+/// file's name.
 const LOG_TARGET: &str = "ottla::node::desk";
 
-/// Passes calls that arrive on this node's quorum listener to the controller or to the broker's request handlers.
+/// Passes calls that arrive on this node's quorum listener to the controller or to the broker's
+/// request handlers.
 pub(super) struct BrokerCallService {
     service: ControllerService,
     checkups: Option<Arc<Checkups>>,
@@ -38,8 +42,9 @@ struct ConnectionFromBroker {
     service: ControllerService,
     broker: Arc<Broker>,
     core: Rc<Core>,
-    /// The registered broker that last sent a controller call, such as a heartbeat, on this connection. When the connection closes, the
-    /// controller probes whether that broker is still running.
+    /// The registered broker that last sent a controller call, such as a heartbeat, on this
+    /// connection. When the connection closes, the controller probes whether that broker is still
+    /// running.
     registered: Rc<Cell<Option<(BrokerId, BrokerEpoch)>>>,
 }
 
@@ -148,8 +153,9 @@ impl Drop for ConnectionFromBroker {
     }
 }
 
-/// Handles a client request that another broker has forwarded, and returns the response without its size prefix. Returns `None` if there
-/// is no response, for example because the request is malformed, or because its API is not one that brokers forward to the controller.
+/// Handles a client request that another broker has forwarded, and returns the response without its
+/// size prefix. Returns `None` if there is no response, for example because the request is
+/// malformed, or because its API is not one that brokers forward to the controller.
 async fn answer_forwarded_request(
     broker: Arc<Broker>,
     core: Rc<Core>,
@@ -282,8 +288,9 @@ mod tests {
         BytesMut::from(&call.encode().unwrap()[..])
     }
 
-    /// Regression: an invalid forwarded request got an empty response, which means "this node is not ready yet". The forwarding broker
-    /// retried 300 times in half a minute before its client saw the failure.
+    /// Regression: an invalid forwarded request got an empty response, which means "this node is
+    /// not ready yet". The forwarding broker retried 300 times in half a minute before its client
+    /// saw the failure.
     #[test]
     fn an_invalid_forwarded_request_is_reported_as_unanswerable() {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -293,7 +300,8 @@ mod tests {
         LocalSet::new().block_on(&runtime, async {
             let caller = connection_from_broker();
             for unanswerable in [
-                // The compact array length 2 announces one topic, but the request ends before that topic.
+                // The compact array length 2 announces one topic, but the request ends before that
+                // topic.
                 forwarded_request(ApiKey::CreateTopics, &[2]),
                 // Brokers never forward this API.
                 forwarded_request(ApiKey::Metadata, &[0, 0, 0, 0]),

@@ -11,7 +11,8 @@ use crate::broker::Broker;
 use crate::clock;
 use crate::config::LiveConfig;
 
-/// Unless the operator has set the size of the cleaner's key map, the map is capped at the usable memory divided by this number.
+/// Unless the operator has set the size of the cleaner's key map, the map is capped at the usable
+/// memory divided by this number.
 const MEMORY_TO_KEY_MAP_RATIO: u64 = 8;
 
 #[derive(Debug)]
@@ -44,10 +45,11 @@ impl Cleaner {
         Ok(Arc::new(cleaner))
     }
 
-    /// Stops the running cleaner, which aborts any compaction in progress. Then starts a new cleaner with the settings in `live`, unless
-    /// they disable it or `stop` has been called.
+    /// Stops the running cleaner, which aborts any compaction in progress. Then starts a new
+    /// cleaner with the settings in `live`, unless they disable it or `stop` has been called.
     ///
-    /// This blocks until the old cleaner threads have stopped, so do not call it on a thread that serves requests.
+    /// This blocks until the old cleaner threads have stopped, so do not call it on a thread that
+    /// serves requests.
     pub(super) fn restart(&self, live: &LiveConfig) -> io::Result<()> {
         let mut state = self.state.lock();
         if let Some(running) = state.running.take() {

@@ -22,7 +22,8 @@ pub(super) fn build_rules(live: &LiveConfig, quotas: &QuotasImage) -> Connection
             .count_by_ip
             .extend(resolve_host(host).map(|ip| (ip, *count as usize)));
     }
-    // Treat every quota of an IP address as a connection rate, because an IP address can have no other kind of quota.
+    // Treat every quota of an IP address as a connection rate, because an IP address can have no
+    // other kind of quota.
     for (entity, _, rate) in quotas.iter() {
         match &entity.ip {
             Some(EntityName::Default) => rules.per_ip_rate = Some(rate.get()),

@@ -1,4 +1,5 @@
-//! Answers the health check and the other commands that run in the node's container. Outside ottla's image it does nothing.
+//! Answers the health check and the other commands that run in the node's container. Outside
+//! ottla's image it does nothing.
 
 use std::io;
 use std::sync::Arc;
@@ -24,7 +25,8 @@ pub(super) struct StatusSocket {
 }
 
 impl StatusSocket {
-    /// If several nodes run in one container, as with `ottla dev`, only the first one gets the socket.
+    /// If several nodes run in one container, as with `ottla dev`, only the first one gets the
+    /// socket.
     pub(super) fn start(
         config: &NodeConfig,
         endpoints: &[Endpoint],
@@ -73,7 +75,8 @@ impl StatusSocket {
 }
 
 impl Drop for StatusSocket {
-    /// Waits until the socket is closed, because a node that restarts within its process binds it again.
+    /// Waits until the socket is closed, because a node that restarts within its process binds it
+    /// again.
     fn drop(&mut self) {
         self.stop.notify_one();
         if let Some(thread) = self.thread.take() {
@@ -91,7 +94,8 @@ async fn serve(listener: UnixListener, bootstrap: Option<String>, monitor: &Moni
         let health = monitor.readiness();
         let answer = OwnNode::new(health.ok, health.status, bootstrap.clone());
         if let Ok(json) = serde_json::to_vec(&answer) {
-            // The answer fits into the socket's buffer, so the write fails or ends without waiting for the reader.
+            // The answer fits into the socket's buffer, so the write fails or ends without waiting
+            // for the reader.
             let _ = stream.write_all(&json).await;
         }
     }

@@ -1,5 +1,6 @@
-//! Support for controller-only nodes. Such a node does not register as a broker or send broker heartbeats, and relies on its membership
-//! in the quorum instead. It reaches other nodes through the quorum's connections, because it has no inter-broker connections.
+//! Support for controller-only nodes. Such a node does not register as a broker or send broker
+//! heartbeats, and relies on its membership in the quorum instead. It reaches other nodes through
+//! the quorum's connections, because it has no inter-broker connections.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,8 +22,8 @@ use crate::wire::relay::RelayCall;
 
 const RELAY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Waits until the quorum's leader has accepted this node as a member, and the local metadata has reached the version that the leader
-/// reported in its answer.
+/// Waits until the quorum's leader has accepted this node as a member, and the local metadata has
+/// reached the version that the leader reported in its answer.
 pub(super) async fn wait_until_admitted_to_quorum(
     metadata: Publisher,
     mut admission: watch::Receiver<AdmissionStatus>,
@@ -37,12 +38,12 @@ pub(super) async fn wait_until_admitted_to_quorum(
     }
 }
 
-/// Handles the quorum leader's answers to this node's requests to be a member of the quorum. This runs on brokers as well as on
-/// controller-only nodes.
+/// Handles the quorum leader's answers to this node's requests to be a member of the quorum. This
+/// runs on brokers as well as on controller-only nodes.
 ///
 /// - If the node is decommissioned, or another process runs with its id, the node is stopped.
-/// - A controller-only node takes a granted request as proof that it is in contact with the controller. Unlike a broker, it sends no
-///   heartbeats that could show this.
+/// - A controller-only node takes a granted request as proof that it is in contact with the
+///   controller. Unlike a broker, it sends no heartbeats that could show this.
 pub(super) async fn handle_membership_decisions(
     broker: Arc<Broker>,
     mut admission: watch::Receiver<AdmissionStatus>,
@@ -63,8 +64,9 @@ pub(super) async fn handle_membership_decisions(
     }
 }
 
-/// The client with which a controller-only node sends Kafka requests to brokers. The requests go to the broker's quorum listener, so a
-/// controller needs no credentials for the inter-broker listener (as in Kafka).
+/// The client with which a controller-only node sends Kafka requests to brokers. The requests go to
+/// the broker's quorum listener, so a controller needs no credentials for the inter-broker listener
+/// (as in Kafka).
 #[derive(Clone, Debug)]
 pub(super) struct QuorumRelayClient {
     pub(super) raft: Raft,
@@ -76,7 +78,8 @@ pub(super) struct QuorumRelayClient {
 impl Peers for QuorumRelayClient {
     fn call(&self, address: (String, u16), _: ApiKey, encode: Encode) -> Called {
         let (host, port) = address;
-        // Use a separate task, so that a cancelled caller cannot leave a partial frame on the connection.
+        // Use a separate task, so that a cancelled caller cannot leave a partial frame on the
+        // connection.
         let task = self.runtime.spawn(self.clone().relay(host, port, encode));
         Box::pin(async {
             Ok(task

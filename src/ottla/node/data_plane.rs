@@ -1,11 +1,13 @@
-//! The data plane of a node: the partition replicas, and the *data cores*, the threads that serve clients.
+//! The data plane of a node: the partition replicas, and the *data cores*, the threads that serve
+//! clients.
 //!
-//! - A dedicated thread applies metadata changes to the replicas in order, so that this work blocks neither a data core nor the quorum. The
-//!   same thread applies dynamic settings.
-//! - Clients are served only once this broker is unfenced in its own metadata. Before that, a client could receive an empty broker list,
-//!   which makes librdkafka forget the brokers it knew. Early connections wait in the listen backlog.
-//! - At shutdown, waiting requests are woken, requests in flight finish, and the replicas close their logs. No request is answered after
-//!   that.
+//! - A dedicated thread applies metadata changes to the replicas in order, so that this work blocks
+//!   neither a data core nor the quorum. The same thread applies dynamic settings.
+//! - Clients are served only once this broker is unfenced in its own metadata. Before that, a
+//!   client could receive an empty broker list, which makes librdkafka forget the brokers it knew.
+//!   Early connections wait in the listen backlog.
+//! - At shutdown, waiting requests are woken, requests in flight finish, and the replicas close
+//!   their logs. No request is answered after that.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -38,10 +40,12 @@ use crate::telemetry::problems::Problems;
 
 /// How long requests in flight may take once the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(10);
-/// The maximum number of requests in flight on one connection. librdkafka sends a separate produce request for each partition, so this
-/// number also limits how many batches of one such producer can share an fsync.
+/// The maximum number of requests in flight on one connection. librdkafka sends a separate produce
+/// request for each partition, so this number also limits how many batches of one such producer can
+/// share an fsync.
 const IN_FLIGHT_REQUESTS_MAX: usize = 512;
-/// The usable memory is divided by this number to derive the default memory budget for requests in flight.
+/// The usable memory is divided by this number to derive the default memory budget for requests in
+/// flight.
 const MEMORY_TO_IN_FLIGHT_BYTES_RATIO: u64 = 8;
 
 /// The running threads that serve clients and maintain the partition replicas.
@@ -137,8 +141,9 @@ impl DataPlane {
 
     pub(super) fn stop(self) {
         self.broker.purgatory.close();
-        // Stop the coordinators before the listeners, because a group member's request can wait in a coordinator for minutes. Stopping the
-        // coordinator ends such requests, and the members look for their new coordinator.
+        // Stop the coordinators before the listeners, because a group member's request can wait in
+        // a coordinator for minutes. Stopping the coordinator ends such requests, and the members
+        // look for their new coordinator.
         self.broker.coordinators.stop();
         self.broker.transactions.stop();
         self.broker.stop_registry();
@@ -147,7 +152,8 @@ impl DataPlane {
         // Stop the cleaner, because a compaction in progress would interfere with closing the logs.
         self.cleaner.stop();
         self.metadata_applier.stop();
-        // The thread that moves replicas between data directories may be using a log, so stop that thread before closing the logs.
+        // The thread that moves replicas between data directories may be using a log, so stop that
+        // thread before closing the logs.
         self.broker.replicas.directory_moves().stop();
         if self.directory_mover.join().is_err() {
             tracing::error!("the thread that moves replicas to other directories panicked");
@@ -168,7 +174,8 @@ async fn follow_cleaner_settings(
         let is_same_cleaner = new.cleaner == now.cleaner
             && new.is_cleaner_memory_given == now.is_cleaner_memory_given;
         if !is_same_cleaner {
-            // Each attempt takes the latest settings, because an operator may correct them after a failure.
+            // Each attempt takes the latest settings, because an operator may correct them after a
+            // failure.
             let restart = async || {
                 let cleaner = cleaner.clone();
                 let new = settings.borrow().clone();
@@ -233,8 +240,9 @@ pub(super) fn data_core_count(network: &NetworkConfig) -> usize {
     network.cores.map_or_else(cpu_count, |count| count as usize)
 }
 
-/// Returns the default memory budget for requests in flight: an eighth of the `usable` memory, but at most 1 GiB. On a small machine, the
-/// budget is raised towards 64 MiB, so that large requests need not wait for each other. It never exceeds a quarter of `usable`.
+/// Returns the default memory budget for requests in flight: an eighth of the `usable` memory, but
+/// at most 1 GiB. On a small machine, the budget is raised towards 64 MiB, so that large requests
+/// need not wait for each other. It never exceeds a quarter of `usable`.
 fn default_in_flight_bytes(usable: u64) -> u64 {
     let least = (usable / 4).min(64 << 20);
     (usable / MEMORY_TO_IN_FLIGHT_BYTES_RATIO).clamp(least, 1 << 30)

@@ -10,7 +10,8 @@ use crate::config::NodeConfig;
 use crate::net::{Descriptors, Listener, Process};
 use crate::telemetry::holdings::Holdings;
 
-/// Creates the node's budget of file descriptors from `RLIMIT_NOFILE`, and makes the given listeners count their connections against it.
+/// Creates the node's budget of file descriptors from `RLIMIT_NOFILE`, and makes the given
+/// listeners count their connections against it.
 pub(super) fn create_budget(
     config: &NodeConfig,
     for_clients: &mut [Listener],
@@ -19,7 +20,8 @@ pub(super) fn create_budget(
 ) -> Arc<Descriptors> {
     let limit = getrlimit(Resource::Nofile).current;
     let limit = limit.and_then(|limit| u32::try_from(limit).ok());
-    // The quorum listener, if there is one, has a single thread. So it adds 1 to both `cores` and `listeners`.
+    // The quorum listener, if there is one, has a single thread. So it adds 1 to both `cores` and
+    // `listeners`.
     let of_quorum = usize::from(for_quorum.is_some());
     let process = Process {
         open_files_max: limit.unwrap_or(u32::MAX) as usize,

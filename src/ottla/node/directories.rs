@@ -1,8 +1,9 @@
 //! Opens and closes this node's data directories, and stores the cluster's identity in them.
 //!
-//! - All directories belong to one cluster. The cluster id is written to disk before the node serves anything.
-//! - One data directory, by default the first, also holds the quorum's log. It is called the *metadata directory*. Its
-//!   `meta.properties` records that the quorum's log exists.
+//! - All directories belong to one cluster. The cluster id is written to disk before the node
+//!   serves anything.
+//! - One data directory, by default the first, also holds the quorum's log. It is called the
+//!   *metadata directory*. Its `meta.properties` records that the quorum's log exists.
 //! - The quorum normally identifies a voter by the id of that node's metadata directory.
 
 use std::error::Error;
@@ -27,19 +28,23 @@ use crate::replica::replicas::ReplicaMap;
 
 /// The `meta.properties` key that marks the directory holding the quorum's log.
 pub(crate) const QUORUM_LOG_KEY: &str = "ottla.quorum.log";
-/// The `meta.properties` key for the UUID that identifies this node as a Raft voter. Without this key, the directory's id is used.
+/// The `meta.properties` key for the UUID that identifies this node as a Raft voter. Without this
+/// key, the directory's id is used.
 pub(crate) const QUORUM_VOTER_KEY: &str = "ottla.quorum.voter";
-/// The `meta.properties` key for the cluster's incarnation, an id that changes with each recovery, restore or import.
+/// The `meta.properties` key for the cluster's incarnation, an id that changes with each recovery,
+/// restore or import.
 pub(crate) const QUORUM_INCARNATION_KEY: &str = "ottla.quorum.incarnation";
 
-/// A flag in `meta.properties` that says that an offline operation is in progress. The operation sets the flag first and clears it last. A
-/// node refuses to start on a flagged directory, so it never serves the partial result of an interrupted operation.
+/// A flag in `meta.properties` that says that an offline operation is in progress. The operation
+/// sets the flag first and clears it last. A node refuses to start on a flagged directory, so it
+/// never serves the partial result of an interrupted operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum UnfinishedOperationFlag {
-    /// An import or a restore is filling the directory. If the command is run again, it may delete the directory's contents.
+    /// An import or a restore is filling the directory. If the command is run again, it may delete
+    /// the directory's contents.
     Import,
-    /// `ottla quorum recover` is changing the node's files. Unlike an import, the command must not delete the directory's records if it is
-    /// run again after an interruption.
+    /// `ottla quorum recover` is changing the node's files. Unlike an import, the command must not
+    /// delete the directory's records if it is run again after an interruption.
     Recovery,
 }
 
@@ -156,16 +161,17 @@ impl Directories {
         })
     }
 
-    /// Determines whether the quorum's log is in the metadata directory, elsewhere, or nowhere. Call this before writing the cluster id
-    /// to the directories, because a missing id is what shows that the metadata directory has been replaced.
+    /// Determines whether the quorum's log is in the metadata directory, elsewhere, or nowhere.
+    /// Call this before writing the cluster id to the directories, because a missing id is what
+    /// shows that the metadata directory has been replaced.
     fn locate_quorum_log(&self) -> QuorumLog {
         let holds = |dir: &LogDir| dir.note(QUORUM_LOG_KEY).is_some();
         let is_bound = |dir: &LogDir| dir.cluster_id().is_some();
         if holds(&self.metadata_dir) {
             QuorumLog::Here
         } else if self.dirs.iter().any(|dir| holds(dir))
-            // The cluster id is always written to the metadata directory first. If only other directories have the id, the metadata
-            // directory must have been replaced.
+            // The cluster id is always written to the metadata directory first. If only other
+            // directories have the id, the metadata directory must have been replaced.
             || (!is_bound(&self.metadata_dir) && self.dirs.iter().any(|dir| is_bound(dir)))
         {
             QuorumLog::Elsewhere
@@ -174,8 +180,8 @@ impl Directories {
         }
     }
 
-    /// Returns the broker epoch of the last shutdown, if all directories have a clean-shutdown marker with that epoch. The markers show
-    /// that the logs were flushed at that shutdown.
+    /// Returns the broker epoch of the last shutdown, if all directories have a clean-shutdown
+    /// marker with that epoch. The markers show that the logs were flushed at that shutdown.
     pub(super) fn clean_shutdown_epoch(&self) -> Option<BrokerEpoch> {
         let epochs: Option<Vec<i64>> = self
             .dirs
@@ -191,7 +197,8 @@ impl Directories {
             .flatten()
     }
 
-    /// Closes the directories after a failed startup, preserving their clean-shutdown markers, and returns `error`.
+    /// Closes the directories after a failed startup, preserving their clean-shutdown markers, and
+    /// returns `error`.
     pub(super) fn abort_start(self, error: StartError) -> StartError {
         self.dirs
             .iter()
@@ -199,7 +206,8 @@ impl Directories {
         error
     }
 
-    /// Shuts every directory down, and warns about each one that cannot be marked as clean. All logs must already be closed.
+    /// Shuts every directory down, and warns about each one that cannot be marked as clean. All
+    /// logs must already be closed.
     pub(super) fn shut_down(self, broker_epoch: i64) {
         self.dirs
             .iter()
@@ -219,7 +227,8 @@ pub(crate) fn metadata_dir_index(config: &NodeConfig) -> Result<usize, StartErro
     })
 }
 
-/// Checks the data directories without changing them, for example that they belong to one cluster. Returns that cluster's id, if any.
+/// Checks the data directories without changing them, for example that they belong to one cluster.
+/// Returns that cluster's id, if any.
 pub(crate) fn survey_dirs(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<String>, StartError> {
     let all = &config.storage.dirs;
     let mut first: Option<(&PathBuf, String)> = None;
@@ -244,7 +253,8 @@ pub(crate) fn survey_dirs(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<Str
     Ok(first.map(|(_, cluster)| cluster))
 }
 
-/// Turns a lock error into `SameDirectory` if this node has already opened the locked directory under another path.
+/// Turns a lock error into `SameDirectory` if this node has already opened the locked directory
+/// under another path.
 fn explain_lock_error(error: log_dir::StartError, started: &[Arc<LogDir>]) -> StartError {
     let log_dir::StartError::Locked { path } = &error else {
         return error.into();
@@ -261,7 +271,8 @@ fn explain_lock_error(error: log_dir::StartError, started: &[Arc<LogDir>]) -> St
     }
 }
 
-/// Puts back the clean-shutdown marker of a directory that was opened but not used. Does nothing if the last shutdown was not clean.
+/// Puts back the clean-shutdown marker of a directory that was opened but not used. Does nothing if
+/// the last shutdown was not clean.
 fn restore_clean_shutdown_marker(dir: &LogDir) {
     if let Some(epoch) = dir.clean_broker_epoch() {
         shut_down_dir(dir, epoch);
@@ -276,7 +287,8 @@ fn shut_down_dir(dir: &LogDir, broker_epoch: i64) {
     }
 }
 
-/// The cluster id, voter id and related values that are stored in the data directories' `meta.properties`.
+/// The cluster id, voter id and related values that are stored in the data directories'
+/// `meta.properties`.
 #[derive(Debug)]
 pub(super) struct DiskIdentity {
     quorum_log: QuorumLog,
@@ -284,8 +296,8 @@ pub(super) struct DiskIdentity {
     dirs: Vec<Arc<LogDir>>,
     cluster: Option<Uuid>,
     configured_cluster: Option<Uuid>,
-    /// The quorum's listen address and the inter-broker address, separated by a comma. `note_address` stores this text in
-    /// `meta.properties`, after the advertised quorum address.
+    /// The quorum's listen address and the inter-broker address, separated by a comma.
+    /// `note_address` stores this text in `meta.properties`, after the advertised quorum address.
     pub(super) other_addresses: String,
 }
 
@@ -337,7 +349,8 @@ impl ClusterIdentity for DiskIdentity {
     }
 
     fn incarnation(&self) -> Option<Uuid> {
-        // Look in every directory, because the metadata directory may be on a new disk that does not store the incarnation id yet.
+        // Look in every directory, because the metadata directory may be on a new disk that does
+        // not store the incarnation id yet.
         let mut dirs = std::iter::once(&self.metadata_dir).chain(&self.dirs);
         let id: LogId = dirs
             .find_map(|dir| dir.note(QUORUM_INCARNATION_KEY))?
@@ -380,8 +393,9 @@ pub(crate) fn parse_cluster_id(dir: &str, id: &str) -> Result<Uuid, StartError> 
     Ok(parsed.uuid())
 }
 
-/// Converts a configured cluster id, which can be any text as in Kafka, to a UUID. Text that is not a valid id is hashed, so that all nodes
-/// derive the same UUID. Clients still see the original text.
+/// Converts a configured cluster id, which can be any text as in Kafka, to a UUID. Text that is not
+/// a valid id is hashed, so that all nodes derive the same UUID. Clients still see the original
+/// text.
 pub(crate) fn cluster_uuid(id: &str) -> Uuid {
     if let Ok(id) = id.parse::<LogId>() {
         return id.uuid();
@@ -395,7 +409,8 @@ pub(crate) fn cluster_uuid(id: &str) -> Uuid {
 }
 
 fn random_cluster_id() -> Uuid {
-    // As in Kafka, skip ids that start with a dash, because they would look like an option on a command line.
+    // As in Kafka, skip ids that start with a dash, because they would look like an option on a
+    // command line.
     loop {
         let cluster = Uuid::new_v4();
         if !format_cluster_id(cluster).starts_with('-') {
@@ -408,8 +423,9 @@ fn random_cluster_id() -> Uuid {
 mod tests {
     use super::*;
 
-    /// Many Docker Compose files for Confluent's image use the cluster id `MkU3OEVBNTcwNTJENDM2Qk`. That id must work, although it is not
-    /// canonical base64: its last character has surplus bits set.
+    /// Many Docker Compose files for Confluent's image use the cluster id `MkU3OEVBNTcwNTJENDM2Qk`.
+    /// That id must work, although it is not canonical base64: its last character has surplus bits
+    /// set.
     #[test]
     fn any_configured_cluster_id_maps_to_a_stable_uuid() {
         let given = "vPeOCWypqUOSepEvx0cbog";

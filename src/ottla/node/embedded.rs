@@ -1,4 +1,5 @@
-//! Runs a node inside a test's process. The node starts and stops on a dedicated thread, so the caller may be inside a Tokio runtime.
+//! Runs a node inside a test's process. The node starts and stops on a dedicated thread, so the
+//! caller may be inside a Tokio runtime.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,7 +27,8 @@ struct SharedNodeState {
 }
 
 impl EmbeddedNode {
-    /// Starts a node on a new thread. Returns before the node is ready, because its startup may wait for other nodes.
+    /// Starts a node on a new thread. Returns before the node is ready, because its startup may
+    /// wait for other nodes.
     pub(crate) fn spawn(config: NodeConfig) -> io::Result<Self> {
         let (mut stop_channel, endings) = StopChannel::new();
         stop_channel.owns_process = false;
@@ -65,7 +67,8 @@ impl EmbeddedNode {
         self.stop_channel.request_stop(Ending::Asked);
     }
 
-    /// Stops the node and waits for its thread. If the node had already failed, this returns the reason.
+    /// Stops the node and waits for its thread. If the node had already failed, this returns the
+    /// reason.
     pub(crate) fn stop(self) -> Result<(), StartError> {
         self.stop_channel.request_stop(Ending::Asked);
         self.thread.join().map_err(|_| StartError::ThreadEnded)?
@@ -85,8 +88,8 @@ fn run_node(
     };
     shared.broker.get_or_init(|| Arc::downgrade(&node.broker));
     if let fatal @ Ending::Fatal(_) = node.wait() {
-        // Leak the node. After a fatal error, no log may be flushed and no shutdown marked as clean (decision 0021), and the node's
-        // destructors could wait for threads that hang.
+        // Leak the node. After a fatal error, no log may be flushed and no shutdown marked as clean
+        // (decision 0021), and the node's destructors could wait for threads that hang.
         std::mem::forget(node);
         return Err(StartError::Ended(fatal));
     }

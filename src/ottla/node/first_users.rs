@@ -1,7 +1,9 @@
-//! Creates a cluster's first users: the administrator, and any users that Bitnami's environment variables define.
+//! Creates a cluster's first users: the administrator, and any users that Bitnami's environment
+//! variables define.
 //!
-//! Every node that has the passwords asks the controller to create the users. The controller does so only once, so a deleted user does not
-//! come back. The administrator's password is not read after that, so its file can be removed after the first start.
+//! Every node that has the passwords asks the controller to create the users. The controller does
+//! so only once, so a deleted user does not come back. The administrator's password is not read
+//! after that, so its file can be removed after the first start.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,14 +37,16 @@ const CREATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Initial users that have not been created yet, and the request that creates them.
 struct PendingUsers {
-    /// The principal that sends the request: `FIRST_START` to create the administrator, or `FIRST_USERS` to create the other initial users.
+    /// The principal that sends the request: `FIRST_START` to create the administrator, or
+    /// `FIRST_USERS` to create the other initial users.
     principal: &'static str,
     request: AlterUserScramCredentialsRequest<'static>,
     needs_no_creation: Box<dyn Fn(&MetadataImage) -> bool + Send>,
 }
 
-/// Creates the cluster's initial users on a background thread, and waits up to `CREATION_TIMEOUT` for that thread. If the feature level
-/// does not support users yet, this returns at once, and the thread creates the users after the cluster's upgrade.
+/// Creates the cluster's initial users on a background thread, and waits up to `CREATION_TIMEOUT`
+/// for that thread. If the feature level does not support users yet, this returns at once, and the
+/// thread creates the users after the cluster's upgrade.
 pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), StartError> {
     let image = broker.metadata.image();
     let wanted = pending_users(&broker.config.security, &image)?;
@@ -94,7 +98,8 @@ pub(super) fn create(broker: &Arc<Broker>, quorum: &QuorumThread) -> Result<(), 
     Ok(())
 }
 
-/// Lists the users that still have to be created. The administrator comes first, so that no other user takes its name.
+/// Lists the users that still have to be created. The administrator comes first, so that no other
+/// user takes its name.
 fn pending_users(
     config: &SecurityConfig,
     image: &MetadataImage,

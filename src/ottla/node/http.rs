@@ -1,5 +1,5 @@
-//! Starts the node's HTTP listeners. If the default port is taken, the node uses a free one, so that several nodes can share a machine
-//! without configuration.
+//! Starts the node's HTTP listeners. If the default port is taken, the node uses a free one, so
+//! that several nodes can share a machine without configuration.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use crate::monitor::Monitor;
 use crate::net::{Descriptors, Listener, SocketOptions};
 use crate::security::Security;
 
-/// The size of the TCP listen backlog, in which clients wait while the listener is at its connection limit. The system may cap it.
+/// The size of the TCP listen backlog, in which clients wait while the listener is at its
+/// connection limit. The system may cap it.
 const LISTEN_BACKLOG: i32 = 4096;
 
 #[derive(Debug)]
@@ -23,7 +24,8 @@ pub(super) enum HttpListenerState {
     Registry(HttpServer),
     /// The default port could not be bound, so the server listens on a port that the system chose.
     Displaced(HttpServer),
-    /// No server is running, because neither the default port nor a port chosen by the system could be bound.
+    /// No server is running, because neither the default port nor a port chosen by the system could
+    /// be bound.
     Unbound(crate::net::StartError),
 }
 
@@ -34,8 +36,9 @@ impl HttpListenerState {
         }
     }
 
-    /// Logs the HTTP listener's address, or why there is no listener. The node calls this after it has checked its data directories, so
-    /// that a startup that fails those checks prints only the error.
+    /// Logs the HTTP listener's address, or why there is no listener. The node calls this after it
+    /// has checked its data directories, so that a startup that fails those checks prints only the
+    /// error.
     pub(super) fn log_status(&self) {
         if let Self::Displaced(server) = self {
             tracing::warn!(

@@ -1,8 +1,10 @@
-//! Determines a node's id and the address of its quorum listener when the configuration does not specify them.
+//! Determines a node's id and the address of its quorum listener when the configuration does not
+//! specify them.
 //!
-//! A node that has been in a cluster may restart without `--peers` and `--join`. It then reuses its stored quorum address, provided
-//! that the address belongs to this machine and that the node's inter-broker address is unchanged. These two checks keep a node that
-//! runs on a restored copy of the data directory from contacting the original cluster.
+//! A node that has been in a cluster may restart without `--peers` and `--join`. It then reuses its
+//! stored quorum address, provided that the address belongs to this machine and that the node's
+//! inter-broker address is unchanged. These two checks keep a node that runs on a restored copy of
+//! the data directory from contacting the original cluster.
 
 use std::net::{TcpListener, ToSocketAddrs};
 
@@ -17,10 +19,11 @@ use crate::metadata::{BrokerId, Publisher};
 use crate::net::{Listener, SocketOptions};
 use crate::security::Security;
 
-/// The `meta.properties` key for three comma-separated addresses of this node: the advertised quorum address, the quorum's listen address,
-/// and the inter-broker address.
+/// The `meta.properties` key for three comma-separated addresses of this node: the advertised
+/// quorum address, the quorum's listen address, and the inter-broker address.
 pub(super) const OWN_ADDRESSES_PROPERTY: &str = "ottla.quorum.addresses";
-/// The listen backlog of the quorum listener. It is large, because all brokers connect to a new leader at once.
+/// The listen backlog of the quorum listener. It is large, because all brokers connect to a new
+/// leader at once.
 const LISTEN_BACKLOG: i32 = 1024;
 
 /// The bound listener for quorum traffic, with the addresses that the node advertises and stores.
@@ -28,15 +31,18 @@ pub(super) struct QuorumListener {
     pub(super) listener: Listener,
     /// The address that is advertised to other nodes, unless `--peers` gives a different one.
     pub(super) address: String,
-    /// The quorum's listen address and the inter-broker address, separated by a comma. They are stored under [`OWN_ADDRESSES_PROPERTY`].
+    /// The quorum's listen address and the inter-broker address, separated by a comma. They are
+    /// stored under [`OWN_ADDRESSES_PROPERTY`].
     pub(super) other_addresses: String,
 }
 
 /// Completes the configuration in one of two ways:
 ///
-/// - If the node still needs an id, the id is read from the data directories, or else requested from the cluster.
-/// - If the node has an id but is not configured as part of a cluster, it reuses the quorum address that it stored in an earlier run.
-///   That address must belong to this machine, and the node's inter-broker address must not have changed.
+/// - If the node still needs an id, the id is read from the data directories, or else requested
+///   from the cluster.
+/// - If the node has an id but is not configured as part of a cluster, it reuses the quorum address
+///   that it stored in an earlier run. That address must belong to this machine, and the node's
+///   inter-broker address must not have changed.
 pub(super) fn complete_config(
     config: NodeConfig,
     fs: &dyn Fs,
@@ -70,7 +76,8 @@ pub(super) fn complete_config(
     }
 }
 
-/// Whether this node's disk has been replaced: its metadata directory has no cluster id, but a running cluster lists the node as a member.
+/// Whether this node's disk has been replaced: its metadata directory has no cluster id, but a
+/// running cluster lists the node as a member.
 pub(super) fn has_replaced_disk(
     config: &NodeConfig,
     directories: &Directories,
@@ -154,8 +161,9 @@ pub(super) fn bind_quorum_listener(
     let bind = |port| Listener::bind(name.to_owned(), (local.ip(), port).into(), options);
     let stored = stored_addresses(config, fs).map(|[_, listen, _]| split_host_port(&listen).1);
     let listener = match (port, stored) {
-        // If no port is configured, a controller must reuse the port from its previous run. The other voters can learn of a new port only
-        // from a leader, but they may be unable to elect a leader without reaching this node.
+        // If no port is configured, a controller must reuse the port from its previous run. The
+        // other voters can learn of a new port only from a leader, but they may be unable to elect
+        // a leader without reaching this node.
         (0, Some(stored)) if config.roles.is_controller => bind(stored),
         (0, _) => {
             bind(stored.or_else(|| default_quorum_port(config)).unwrap_or(0)).or_else(|_| bind(0))
@@ -187,8 +195,9 @@ pub(super) fn bind_quorum_listener(
     }))
 }
 
-/// Returns the host to advertise for a node without an inter-broker endpoint. If the first node of `--join` or `--peers` resolves to a
-/// loopback address, the result is that address. Otherwise it is this machine's host name.
+/// Returns the host to advertise for a node without an inter-broker endpoint. If the first node of
+/// `--join` or `--peers` resolves to a loopback address, the result is that address. Otherwise it
+/// is this machine's host name.
 fn default_advertised_host(config: &NodeConfig) -> String {
     let seeds = config.membership.join.iter().chain(&config.peers);
     let mut found = seeds
@@ -199,8 +208,9 @@ fn default_advertised_host(config: &NodeConfig) -> String {
         .map_or_else(hostname, |it| it.ip().to_string())
 }
 
-/// Returns the default for this node's quorum port: the port of the first `--join` address. Returns `None` if any `--join` address is on
-/// this machine. Otherwise this node could occupy the port of another node that happens to be down.
+/// Returns the default for this node's quorum port: the port of the first `--join` address. Returns
+/// `None` if any `--join` address is on this machine. Otherwise this node could occupy the port of
+/// another node that happens to be down.
 fn default_quorum_port(config: &NodeConfig) -> Option<u16> {
     let seeds = &config.membership.join;
     let is_shared = seeds.iter().any(|seed| is_this_machine(&seed.host));

@@ -1,5 +1,5 @@
-//! Asks the brokers how large their logs are while this node is the controller and `balance.enable` is set. Sizes change with
-//! every write, so they are not in the metadata.
+//! Asks the brokers how large their logs are while this node is the controller and `balance.enable`
+//! is set. Sizes change with every write, so they are not in the metadata.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,8 @@ use crate::wire::reader::{DecodeError, Reader};
 
 const LOG_DIRS_API: ApiKey = ApiKey::DescribeLogDirs;
 const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(30);
-/// How often a node that is not measuring log sizes checks whether it has to start, for example because it is now the active controller.
+/// How often a node that is not measuring log sizes checks whether it has to start, for example
+/// because it is now the active controller.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Debug, thiserror::Error)]
@@ -37,8 +38,9 @@ enum MeasureError {
     Thread(#[from] JoinError),
 }
 
-/// Periodically publishes the partitions' log sizes in `sizes`, while this node is the active controller and replica balancing is enabled.
-/// Publishes `None` at other times, and after a failed measurement.
+/// Periodically publishes the partitions' log sizes in `sizes`, while this node is the active
+/// controller and replica balancing is enabled. Publishes `None` at other times, and after a failed
+/// measurement.
 pub(super) async fn run(
     raft: Raft,
     metadata: Publisher,
@@ -86,7 +88,8 @@ async fn fetch_log_sizes(
             .await
             .map_err(MeasureError::Peer)?;
         let image = image.clone();
-        // Decode on a blocking thread. The response lists all logs of a broker, so decoding it here could delay the quorum's heartbeats.
+        // Decode on a blocking thread. The response lists all logs of a broker, so decoding it here
+        // could delay the quorum's heartbeats.
         sizes = spawn_blocking(move || merge_reported_sizes(sizes, &image, &frame)).await??;
     }
     Ok(sizes)

@@ -1,4 +1,5 @@
-//! Refuses to create a data directory whose path looks like a typing mistake. Otherwise the node would start empty, but appear healthy.
+//! Refuses to create a data directory whose path looks like a typing mistake. Otherwise the node
+//! would start empty, but appear healthy.
 //!
 //! A directory that exists is always accepted, so `mkdir` overrules this check.
 
@@ -10,8 +11,9 @@ use ottla_storage::log_dir::LogDir;
 
 use crate::config::{ConfigError, NodeConfig};
 
-/// A difference between two words in directory names is taken for a typo only if one of the words has at least this length. Shorter words,
-/// like the `a` and `b` of `site-a` and `site-b`, usually differ on purpose.
+/// A difference between two words in directory names is taken for a typo only if one of the words
+/// has at least this length. Shorter words, like the `a` and `b` of `site-a` and `site-b`, usually
+/// differ on purpose.
 const TYPO_WORD_LENGTH_MIN: usize = 4;
 
 pub(super) fn refuse_mistyped_data_dirs(
@@ -74,8 +76,9 @@ fn describe_suspicious_characters(name: &str) -> Option<&'static str> {
     }
 }
 
-/// Looks for a directory that holds this node's data and whose path differs from `dir` only by a typo. `first_missing` is `dir` up to
-/// and including the first component that does not exist. Only that component is checked for a typo.
+/// Looks for a directory that holds this node's data and whose path differs from `dir` only by a
+/// typo. `first_missing` is `dir` up to and including the first component that does not exist. Only
+/// that component is checked for a typo.
 fn find_similar_data_dir(
     config: &NodeConfig,
     fs: &dyn Fs,
@@ -95,8 +98,9 @@ fn find_similar_data_dir(
         })
 }
 
-/// Whether one name could be a typo of the other. The names are split into words at `-`, `_` and `.`, and compared ignoring case. At most
-/// one word may differ, and only in a way that `words_differ_by_typo` accepts.
+/// Whether one name could be a typo of the other. The names are split into words at `-`, `_` and
+/// `.`, and compared ignoring case. At most one word may differ, and only in a way that
+/// `words_differ_by_typo` accepts.
 fn names_differ_by_typo(one: &str, other: &str) -> bool {
     let words = |name: &str| -> Vec<Vec<u8>> {
         name.to_ascii_lowercase()
@@ -123,8 +127,8 @@ fn words_differ_by_typo(one: &[u8], other: &[u8]) -> bool {
         .into_iter()
         .chain(b.first())
         .all(u8::is_ascii_alphabetic);
-    // A different last letter is taken as numbering, and not as a typo, if both letters are in `a..=h` (`diska`, `diskd`) or if they are
-    // adjacent in the alphabet (`diskx`, `disky`).
+    // A different last letter is taken as numbering, and not as a typo, if both letters are in
+    // `a..=h` (`diska`, `diskd`) or if they are adjacent in the alphabet (`diskx`, `disky`).
     let is_numbered = matches!((a, b), ([a], [b]) if *a.max(b) <= b'h' || a.abs_diff(*b) == 1);
     let is_wrong = !is_numbered && a.get(1..) == b.get(1..);
     let is_missing = a.get(1..) == Some(b) || b.get(1..) == Some(a);

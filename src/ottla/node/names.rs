@@ -1,9 +1,13 @@
-//! Resolves the host names of this node's listeners. A container's own name may not resolve until seconds after it has started.
+//! Resolves the host names of this node's listeners. A container's own name may not resolve until
+//! seconds after it has started.
 //!
-//! - The node retries a failed lookup indefinitely. It logs a warning after one second, and then every ten seconds.
-//! - While the node waits, a separate thread handles the signals that stop it. That thread keeps running once the name has resolved.
-//!   Otherwise a signal would be lost if it arrived before the quorum's thread had installed its own handler.
-//! - The node restarts if the machine loses a listener's IP address and the host name resolves to another local address (decision 0057).
+//! - The node retries a failed lookup indefinitely. It logs a warning after one second, and then
+//!   every ten seconds.
+//! - While the node waits, a separate thread handles the signals that stop it. That thread keeps
+//!   running once the name has resolved. Otherwise a signal would be lost if it arrived before the
+//!   quorum's thread had installed its own handler.
+//! - The node restarts if the machine loses a listener's IP address and the host name resolves to
+//!   another local address (decision 0057).
 
 use std::future::ready;
 use std::io;
@@ -27,8 +31,9 @@ const LOOKUP_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The interval between checks that the machine still has a listener's address.
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Resolves `host`, retrying until that succeeds. Then starts watching the name for a change of address, unless the address is a
-/// loopback address or the node does not own its process. `setting` is the setting that supplied `host`, for use in log messages.
+/// Resolves `host`, retrying until that succeeds. Then starts watching the name for a change of
+/// address, unless the address is a loopback address or the node does not own its process.
+/// `setting` is the setting that supplied `host`, for use in log messages.
 ///
 /// # Errors
 /// Fails if the node is asked to stop during the wait, or if a runtime or thread cannot be created.
@@ -58,8 +63,9 @@ async fn resolve_first_address(host: &str, port: u16) -> io::Result<SocketAddr> 
     found.next().ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
-/// Starts a thread that reports [`Ending::AddressChanged`] once this machine has lost the address `bound`, and `host` resolves to another
-/// of its addresses. The thread exits when the node must stop.
+/// Starts a thread that reports [`Ending::AddressChanged`] once this machine has lost the address
+/// `bound`, and `host` resolves to another of its addresses. The thread exits when the node must
+/// stop.
 fn spawn_address_watcher(
     host: String,
     bound: SocketAddr,
@@ -92,7 +98,8 @@ fn spawn_address_watcher(
     thread.map(drop).map_err(StartError::Thread)
 }
 
-/// Waits until `bound` is no longer an address of this machine, and `host` resolves to an address that is. Returns the new address.
+/// Waits until `bound` is no longer an address of this machine, and `host` resolves to an address
+/// that is. Returns the new address.
 async fn wait_for_new_address(host: &str, bound: SocketAddr) -> IpAddr {
     loop {
         ottla_runtime::task::sleep_aligned(ADDRESS_CHECK_INTERVAL).await;
@@ -104,7 +111,8 @@ async fn wait_for_new_address(host: &str, bound: SocketAddr) -> IpAddr {
         let Ok(found) = resolve_first_address(host, bound.port()).await else {
             continue;
         };
-        // A machine without a network may resolve its own name to a loopback address, where no other node could reach it.
+        // A machine without a network may resolve its own name to a loopback address, where no
+        // other node could reach it.
         let is_new = found != bound && !found.ip().is_loopback();
         if is_new && check_address_is_local(found).is_ok() {
             return found.ip();
@@ -118,10 +126,12 @@ fn check_address_is_local(mut address: SocketAddr) -> io::Result<()> {
     UdpSocket::bind(address).map(drop)
 }
 
-/// Runs `work` on a temporary Tokio runtime. This is for early steps of startup, when the node has no runtime yet.
+/// Runs `work` on a temporary Tokio runtime. This is for early steps of startup, when the node has
+/// no runtime yet.
 ///
 /// # Errors
-/// Fails if the node is asked to stop before `work` finishes, or if a runtime or thread cannot be created.
+/// Fails if the node is asked to stop before `work` finishes, or if a runtime or thread cannot be
+/// created.
 pub(super) fn run_unless_stopped<T>(
     stop_channel: &StopChannel,
     work: impl Future<Output = T>,
@@ -174,8 +184,9 @@ async fn retry_until_resolved(
     }
 }
 
-/// Starts a thread that reports stop signals to `stop_channel`. Returns once its handlers are installed, so that SIGTERM and SIGINT no longer
-/// kill the process. An embedded node installs no handlers.
+/// Starts a thread that reports stop signals to `stop_channel`. Returns once its handlers are
+/// installed, so that SIGTERM and SIGINT no longer kill the process. An embedded node installs no
+/// handlers.
 pub(super) fn spawn_signal_thread(stop_channel: StopChannel) -> Result<(), StartError> {
     let runtime = new_runtime()?;
     let (listening, listens) = sync_channel(1);
@@ -193,7 +204,8 @@ pub(super) fn spawn_signal_thread(stop_channel: StopChannel) -> Result<(), Start
     let thread = std::thread::Builder::new().name("signals".to_owned());
     let thread = thread.spawn(move || runtime.block_on(listen));
     thread.map_err(StartError::Thread)?;
-    // Wait until the signal handlers are installed. An error only means that the thread has already exited, for example after a signal.
+    // Wait until the signal handlers are installed. An error only means that the thread has already
+    // exited, for example after a signal.
     let _ = listens.recv();
     Ok(())
 }

@@ -1,8 +1,10 @@
-//! Keeps a node whose own address has changed from using the broker addresses in its stored metadata.
+//! Keeps a node whose own address has changed from using the broker addresses in its stored
+//! metadata.
 //!
-//! Such a node may have been restored from a backup. The stored addresses then point to the original cluster, which may still be running.
-//! Fetchers, coordinators and clients would connect to the addresses of the brokers listed as active. So before the node starts its data
-//! plane, it waits a limited time until each of those brokers has registered again or been fenced.
+//! Such a node may have been restored from a backup. The stored addresses then point to the
+//! original cluster, which may still be running. Fetchers, coordinators and clients would connect
+//! to the addresses of the brokers listed as active. So before the node starts its data plane, it
+//! waits a limited time until each of those brokers has registered again or been fenced.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,8 +17,8 @@ use crate::metadata::{BrokerEpoch, BrokerId, MetadataImage, Publisher};
 /// How long the controller may take to fence a broker whose session has expired.
 const FENCING_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// The broker registrations that were on this node's disk at startup. If the disk was copied from another cluster, the addresses in
-/// them may still lead to that cluster's brokers.
+/// The broker registrations that were on this node's disk at startup. If the disk was copied from
+/// another cluster, the addresses in them may still lead to that cluster's brokers.
 #[derive(Clone, Debug)]
 pub(super) struct StoredRegistrations {
     epochs: BTreeMap<BrokerId, BrokerEpoch>,
@@ -37,10 +39,12 @@ impl StoredRegistrations {
         }
     }
 
-    /// Waits until each broker whose stored address may be outdated has either registered again or been fenced.
+    /// Waits until each broker whose stored address may be outdated has either registered again or
+    /// been fenced.
     ///
-    /// Gives up after the session timeout (`session`) plus `FENCING_DELAY_MAX`. A broker that is still unfenced by then must be sending
-    /// heartbeats to this cluster, so its registration is valid.
+    /// Gives up after the session timeout (`session`) plus `FENCING_DELAY_MAX`. A broker that is
+    /// still unfenced by then must be sending heartbeats to this cluster, so its registration is
+    /// valid.
     pub(super) async fn wait_until_superseded(mut self, metadata: Publisher, session: Duration) {
         let nodes = self.members_with_new_address.confirm_by_probing().await;
         self.epochs.retain(|id, _| nodes.contains(&node_id(*id)));

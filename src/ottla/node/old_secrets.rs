@@ -1,7 +1,8 @@
 //! Erases mirror credentials from the quorum's files once no mirror uses them.
 //!
-//! The node searches the files at startup and whenever a mirror's definition is written, instead of keeping a list of pending erasures. So
-//! it also finds credentials that were replaced while the node was down, just before a crash, or under an older release.
+//! The node searches the files at startup and whenever a mirror's definition is written, instead of
+//! keeping a list of pending erasures. So it also finds credentials that were replaced while the
+//! node was down, just before a crash, or under an older release.
 
 use std::io;
 use std::ops::Range;
@@ -79,8 +80,9 @@ impl ObsoleteSecretEraser {
 
     /// Returns whether the file holds obsolete credentials that Raft must erase.
     ///
-    /// A repair or recovery can leave behind `.aside` files, which Raft no longer uses. In such a file, this function zeroes the
-    /// credentials itself and returns false. It does not delete the file, which may be the last trace of lost metadata.
+    /// A repair or recovery can leave behind `.aside` files, which Raft no longer uses. In such a
+    /// file, this function zeroes the credentials itself and returns false. It does not delete the
+    /// file, which may be the last trace of lost metadata.
     fn sweep_file(&self, path: &Path) -> io::Result<bool> {
         let file = self.disk.open_to_read(path)?;
         let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
@@ -101,8 +103,9 @@ fn is_repair_leftover(path: &Path) -> bool {
     path.extension().is_some_and(|it| it == "aside")
 }
 
-/// Searches `bytes` for mirror credentials, and returns the byte ranges of those that no mirror uses any more. Credentials are stored as
-/// JSON without control characters, so each range extends to the next control character.
+/// Searches `bytes` for mirror credentials, and returns the byte ranges of those that no mirror
+/// uses any more. Credentials are stored as JSON without control characters, so each range extends
+/// to the next control character.
 fn obsolete_secret_ranges(bytes: &[u8], image: &MetadataImage) -> Vec<Range<usize>> {
     let secrets = image.mirrors().iter().map(|(_, it)| it.secret.0.as_bytes());
     let current: Vec<_> = secrets.filter(|it| !it.is_empty()).collect();

@@ -1,10 +1,13 @@
-//! Probes whether a broker's process has died, by connecting to its address. The controller decides when to probe.
+//! Probes whether a broker's process has died, by connecting to its address. The controller decides
+//! when to probe.
 //!
-//! - The process counts as dead only after two refused connections in a row, because a listen backlog can be full for a moment.
-//! - A dying process closes its sockets one by one, so the probe may still find the listener open. A connection that is closed right after
-//!   it was accepted proves nothing, and the probe continues.
-//! - If the probe times out, the DNS lookup fails or the connection stays open, the process does not count as dead. The controller then
-//!   relies on the broker's session timeout.
+//! - The process counts as dead only after two refused connections in a row, because a listen
+//!   backlog can be full for a moment.
+//! - A dying process closes its sockets one by one, so the probe may still find the listener open.
+//!   A connection that is closed right after it was accepted proves nothing, and the probe
+//!   continues.
+//! - If the probe times out, the DNS lookup fails or the connection stays open, the process does
+//!   not count as dead. The controller then relies on the broker's session timeout.
 
 use std::io;
 use std::time::Duration;
@@ -50,7 +53,8 @@ impl Prober for TcpProber {
 
 /// The result of one connection attempt.
 enum PortState {
-    /// The peer's process may be alive: either the connection stayed open, or the error does not prove that the process is dead.
+    /// The peer's process may be alive: either the connection stayed open, or the error does not
+    /// prove that the process is dead.
     Open,
     /// The connection was accepted and closed right away.
     Closing,
@@ -63,7 +67,8 @@ async fn probe_port_once(host: &str, port: u16) -> PortState {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
             return PortState::Refused;
         }
-        // The peer accepted the connection and closed it before `connect` returned. macOS reports that as invalid input.
+        // The peer accepted the connection and closed it before `connect` returned. macOS reports
+        // that as invalid input.
         Err(error)
             if matches!(
                 error.kind(),
@@ -119,8 +124,9 @@ mod tests {
         assert!(probe_finds_process_dead(port, async {}));
     }
 
-    /// Regression: a killed process closed its connection to the controller before it closed its listener. The probe could still connect,
-    /// so the broker counted as alive until its session expired.
+    /// Regression: a killed process closed its connection to the controller before it closed its
+    /// listener. The probe could still connect, so the broker counted as alive until its session
+    /// expired.
     #[test]
     fn a_process_that_exits_during_the_probe_is_gone() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

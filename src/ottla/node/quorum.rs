@@ -1,8 +1,9 @@
 //! Runs the quorum and the controller on a dedicated thread.
 //!
-//! - Client listeners are served on other threads, so that client traffic does not hold up Raft's heartbeats and cause an election.
-//! - The node stops after a fatal Raft error, or if a log entry cannot be applied. If it continued, its metadata would diverge from the
-//!   other nodes' metadata.
+//! - Client listeners are served on other threads, so that client traffic does not hold up Raft's
+//!   heartbeats and cause an election.
+//! - The node stops after a fatal Raft error, or if a log entry cannot be applied. If it continued,
+//!   its metadata would diverge from the other nodes' metadata.
 
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
@@ -61,7 +62,8 @@ const DOWNGRADE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug)]
 struct QuorumThreadHandles {
     cluster: Uuid,
-    /// The cluster's incarnation: at first the cluster id, and a new id after each recovery, restore or import.
+    /// The cluster's incarnation: at first the cluster id, and a new id after each recovery,
+    /// restore or import.
     incarnation: Uuid,
     controller: ControllerHandle,
     quorum: QuorumHandle,
@@ -91,7 +93,8 @@ struct QuorumThreadSetup {
     roster: AddressRoster,
     join_client: JoinClient,
     replace_after: Duration,
-    /// The TLS and SASL settings for connections to the brokers' inter-broker listeners. `None` on a controller-only node.
+    /// The TLS and SASL settings for connections to the brokers' inter-broker listeners. `None` on
+    /// a controller-only node.
     to_brokers: Option<ClientSecurity>,
     publisher: Publisher,
     counters: Arc<Counters>,
@@ -99,7 +102,8 @@ struct QuorumThreadSetup {
 }
 
 impl QuorumThread {
-    /// Starts the quorum's thread, and blocks until this node belongs to a quorum. That quorum may not have a leader yet.
+    /// Starts the quorum's thread, and blocks until this node belongs to a quorum. That quorum may
+    /// not have a leader yet.
     pub(super) fn start(
         config: &NodeConfig,
         disks: &Disks,
@@ -172,12 +176,14 @@ impl QuorumThread {
         })
     }
 
-    /// Returns the cluster's incarnation id in base64. This id changes with each recovery, restore or import of the cluster.
+    /// Returns the cluster's incarnation id in base64. This id changes with each recovery, restore
+    /// or import of the cluster.
     pub(super) fn cluster_incarnation(&self) -> String {
         format_cluster_id(self.handles.incarnation)
     }
 
-    /// Creates the service that answers controller requests on this node, and the channel that sends them to the current controller.
+    /// Creates the service that answers controller requests on this node, and the channel that
+    /// sends them to the current controller.
     pub(super) fn controller_access(
         &self,
         config: &NodeConfig,
@@ -203,7 +209,8 @@ impl QuorumThread {
         ControllerAccess { service, admin }
     }
 
-    /// Starts the *checkups*, the periodic health checks between this node and the other nodes. A fatal finding stops this node.
+    /// Starts the *checkups*, the periodic health checks between this node and the other nodes. A
+    /// fatal finding stops this node.
     pub(super) fn start_checkups(
         &self,
         broker: Arc<crate::broker::Broker>,
@@ -236,7 +243,8 @@ impl QuorumThread {
         self.handles.door.serve(Arc::new(service));
     }
 
-    /// Returns a receiver for the latest answer of the quorum's leader to this node's request for membership.
+    /// Returns a receiver for the latest answer of the quorum's leader to this node's request for
+    /// membership.
     pub(super) fn watch_admission_status(&self) -> watch::Receiver<AdmissionStatus> {
         self.handles.admission.clone()
     }
@@ -246,7 +254,8 @@ impl QuorumThread {
         self.handles.relay_client.clone()
     }
 
-    /// If this node leads the quorum, tries for at most `patience` to transfer the leadership to another voter.
+    /// If this node leads the quorum, tries for at most `patience` to transfer the leadership to
+    /// another voter.
     pub(super) fn transfer_leadership(&self, patience: Duration) {
         self.block_on_with_timeout(
             patience,
@@ -266,7 +275,8 @@ impl QuorumThread {
         &self.runtime
     }
 
-    /// Runs the future `what` on the quorum's thread, and blocks until it completes. Fails if the node has to stop first.
+    /// Runs the future `what` on the quorum's thread, and blocks until it completes. Fails if the
+    /// node has to stop first.
     pub(super) fn block_on_unless_stopped(
         &self,
         what: impl Future<Output = ()> + Send + 'static,
@@ -284,7 +294,8 @@ impl QuorumThread {
         answered.recv().map_err(|_| StartError::ThreadEnded)?
     }
 
-    /// Runs the future `what` on the quorum's thread, and blocks until it completes or the timeout `patience` expires.
+    /// Runs the future `what` on the quorum's thread, and blocks until it completes or the timeout
+    /// `patience` expires.
     pub(super) fn block_on_with_timeout(
         &self,
         patience: Duration,
@@ -313,7 +324,8 @@ pub(super) struct ControllerAccess {
 
 /// Returns the nodes that are being decommissioned, in two sets:
 ///
-/// - `votes`: nodes that are still registered as brokers. They only lose their vote, because a broker needs the metadata.
+/// - `votes`: nodes that are still registered as brokers. They only lose their vote, because a
+///   broker needs the metadata.
 /// - `members`: the other nodes, which leave the quorum entirely.
 fn leaving_nodes(image: &MetadataImage) -> Leaving {
     let mut leaving = Leaving::default();
@@ -374,7 +386,8 @@ fn run_quorum_thread(
     let local = LocalSet::new();
     local.block_on(runtime, async {
         let stop_channel = setup.stop_channel.clone();
-        // Start listening for signals first, so that the node can be stopped while it waits for other nodes.
+        // Start listening for signals first, so that the node can be stopped while it waits for
+        // other nodes.
         task::spawn_local(stop_on_signal(stop_channel.clone()));
         if stop_channel.owns_process {
             task::spawn_local(log_counters_on_signal(setup.counters.clone()));
@@ -490,7 +503,8 @@ async fn start_member(
     Ok((handles, member))
 }
 
-/// Waits for SIGTERM or SIGINT, and then asks the node to stop. Returns at once if the node is embedded in another program.
+/// Waits for SIGTERM or SIGINT, and then asks the node to stop. Returns at once if the node is
+/// embedded in another program.
 pub(super) async fn stop_on_signal(stop_channel: StopChannel) {
     if !stop_channel.owns_process {
         return;
@@ -524,7 +538,8 @@ async fn log_counters_on_signal(counters: Arc<Counters>) {
     }
 }
 
-/// Triggers a Raft snapshot every `interval`, unless no entry has been applied since the last snapshot.
+/// Triggers a Raft snapshot every `interval`, unless no entry has been applied since the last
+/// snapshot.
 async fn take_snapshots_periodically(raft: Raft, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;
@@ -535,16 +550,18 @@ async fn take_snapshots_periodically(raft: Raft, interval: Duration) {
     }
 }
 
-/// After each downgrade of the feature level, takes a snapshot and purges the Raft entries that older releases may be unable to read. Without
-/// the purge, the leader would still send those entries to a node with an empty disk.
+/// After each downgrade of the feature level, takes a snapshot and purges the Raft entries that
+/// older releases may be unable to read. Without the purge, the leader would still send those
+/// entries to a node with an empty disk.
 async fn purge_after_downgrades(
     raft: Raft,
     publisher: Publisher,
     dirs: Vec<Arc<LogDir>>,
     mut lowered: watch::Receiver<Option<LogIndex>>,
 ) {
-    // Purge at startup too. After a downgrade, the node may have taken the snapshot and then stopped before it purged the log.
-    // `lowered` would not report that downgrade, because an entry that is in the snapshot is not applied again.
+    // Purge at startup too. After a downgrade, the node may have taken the snapshot and then
+    // stopped before it purged the log. `lowered` would not report that downgrade, because an entry
+    // that is in the snapshot is not applied again.
     let is_lower = (1..FEATURE_MAX).contains(&publisher.load().feature_level());
     if is_lower
         && let Some(covered) = raft.metrics().snapshot
@@ -557,8 +574,9 @@ async fn purge_after_downgrades(
         if let Some(at) = at {
             wait_for_wal_removal(&publisher, &dirs).await;
             while raft.metrics().purged < Some(at) {
-                // Request a snapshot that includes the downgrade entry at `at`, and then a purge of the log up to that entry. One request
-                // for a snapshot may not be enough: it has no effect while a snapshot that began before the downgrade is still in progress.
+                // Request a snapshot that includes the downgrade entry at `at`, and then a purge of
+                // the log up to that entry. One request for a snapshot may not be enough: it has no
+                // effect while a snapshot that began before the downgrade is still in progress.
                 let triggered = if raft.metrics().snapshot < Some(at) {
                     raft.trigger_snapshot().await
                 } else {
@@ -579,8 +597,8 @@ async fn purge_after_downgrades(
     }
 }
 
-/// If the feature level is too low for write-ahead logs, waits until each data directory has removed its write-ahead log. An offline
-/// directory is skipped with a warning.
+/// If the feature level is too low for write-ahead logs, waits until each data directory has
+/// removed its write-ahead log. An offline directory is skipped with a warning.
 async fn wait_for_wal_removal(publisher: &Publisher, dirs: &[Arc<LogDir>]) {
     for dir in dirs {
         while dir.uses_write_ahead_log() && !publisher.load().supports(Feature::WriteAheadLog) {

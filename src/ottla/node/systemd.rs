@@ -1,4 +1,5 @@
-//! Reports the node's status to systemd (`Type=notify`, `sd_notify(3)`). Without `NOTIFY_SOCKET` it does nothing.
+//! Reports the node's status to systemd (`Type=notify`, `sd_notify(3)`). Without `NOTIFY_SOCKET` it
+//! does nothing.
 
 use std::io;
 use std::os::unix::net::UnixDatagram;
@@ -14,17 +15,19 @@ use crate::clock;
 use crate::monitor::Monitor;
 
 const SOCKET_ENV_VAR: &str = "NOTIFY_SOCKET";
-/// The exit code that tells systemd not to restart the node. It is `EX_CONFIG` of sysexits.h, and the systemd unit file lists it in
-/// `RestartPreventExitStatus`.
+/// The exit code that tells systemd not to restart the node. It is `EX_CONFIG` of sysexits.h, and
+/// the systemd unit file lists it in `RestartPreventExitStatus`.
 const EXIT_CODE_NO_RESTART: u8 = 78;
 pub(super) const READY: &str = "READY=1";
 pub(super) const STOPPING: &str = "STOPPING=1";
-/// After this time, the node sends `READY=1` to systemd even if its startup is not complete. Otherwise a script that starts the nodes one
-/// by one would deadlock, because the first node waits for the other nodes.
+/// After this time, the node sends `READY=1` to systemd even if its startup is not complete.
+/// Otherwise a script that starts the nodes one by one would deadlock, because the first node waits
+/// for the other nodes.
 const REPORT_READY_AFTER: Duration = Duration::from_secs(10);
 const STATUS_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// If the node runs as a systemd service, keeps the status line in `systemctl status` up to date until this value is dropped.
+/// If the node runs as a systemd service, keeps the status line in `systemctl status` up to date
+/// until this value is dropped.
 #[derive(Debug)]
 pub(super) struct SystemdNotifier {
     _running: SyncSender<()>,
@@ -57,7 +60,8 @@ fn runs_as_service() -> bool {
     std::env::var_os(SOCKET_ENV_VAR).is_some()
 }
 
-/// If systemd must not restart the node after this error, returns the exit code that tells systemd so.
+/// If systemd must not restart the node after this error, returns the exit code that tells systemd
+/// so.
 pub(crate) fn exit_code_to_prevent_restart(error: &anyhow::Error) -> Option<ExitCode> {
     let has_left = matches!(
         error.downcast_ref::<StartError>(),
@@ -66,8 +70,8 @@ pub(crate) fn exit_code_to_prevent_restart(error: &anyhow::Error) -> Option<Exit
     (has_left && runs_as_service()).then(|| ExitCode::from(EXIT_CODE_NO_RESTART))
 }
 
-/// If the node runs as a systemd service and `error` reports a read-only file system, adds a hint on how to make the directory writable.
-/// The unit's `ProtectSystem` setting may be the cause.
+/// If the node runs as a systemd service and `error` reports a read-only file system, adds a hint
+/// on how to make the directory writable. The unit's `ProtectSystem` setting may be the cause.
 pub(crate) fn add_read_only_filesystem_hint(error: anyhow::Error) -> anyhow::Error {
     // Some errors have their cause only in their text, and others only as their source.
     let texts = [error.to_string(), format!("{error:#}")];

@@ -12,13 +12,16 @@ use crate::clock;
 
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL_MAX: Duration = Duration::from_mins(2);
-/// After a check of the heap, the task pauses this many times as long as the check took, within `CHECK_INTERVAL_MIN` and
-/// `CHECK_INTERVAL_MAX`. A check locks the allocator, so slow checks must be rare.
+/// After a check of the heap, the task pauses this many times as long as the check took, within
+/// `CHECK_INTERVAL_MIN` and `CHECK_INTERVAL_MAX`. A check locks the allocator, so slow checks must
+/// be rare.
 const PAUSE_FACTOR: u32 = 1000;
-/// A node counts as busy if it uses more than `1 / BUSY_CPU_THRESHOLD_DIVISOR` of one CPU, measured as CPU time per elapsed time.
+/// A node counts as busy if it uses more than `1 / BUSY_CPU_THRESHOLD_DIVISOR` of one CPU, measured
+/// as CPU time per elapsed time.
 const BUSY_CPU_THRESHOLD_DIVISOR: u32 = 4;
 
-/// Periodically returns the allocator's free memory to the operating system, if there is enough of it. Runs until the node stops.
+/// Periodically returns the allocator's free memory to the operating system, if there is enough of
+/// it. Runs until the node stops.
 pub(super) async fn run() {
     let mut policy = TrimPolicy::default();
     let mut pause = CHECK_INTERVAL_MIN;

@@ -26,7 +26,8 @@ pub(super) fn config(settings: &str) -> NodeConfig {
     NodeConfig::load(&sources).unwrap()
 }
 
-/// The records of the topic `t`, whose partitions have these replicas. Only the first replica of each is in sync.
+/// The records of the topic `t`, whose partitions have these replicas. Only the first replica of
+/// each is in sync.
 pub(super) fn topic(partitions: &[&[i32]]) -> Vec<Record> {
     let mut records = vec![Record::Topic {
         id: TOPIC.to_bytes(),

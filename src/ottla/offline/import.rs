@@ -1,6 +1,8 @@
-//! The work of `ottla import kafka`: the directories of a stopped Kafka node become those of a new node (decision 0038).
+//! The work of `ottla import kafka`: the directories of a stopped Kafka node become those of a new
+//! node (decision 0038).
 //!
-//! Kafka's files are only read. The new directories are either complete, or marked so that no node starts on them.
+//! Kafka's files are only read. The new directories are either complete, or marked so that no node
+//! starts on them.
 
 mod continuity;
 pub(super) mod image;
@@ -85,7 +87,8 @@ pub(crate) fn run(request: &ImportRequest, progress: Progress) -> Result<ImportR
     Ok(report)
 }
 
-/// An id that is equal on all nodes that were imported from the same metadata. Its generation is 0, because it counts no recovery.
+/// An id that is equal on all nodes that were imported from the same metadata. Its generation is 0,
+/// because it counts no recovery.
 fn incarnation(cluster: &str, log: &MetadataLog) -> Uuid {
     let mut hasher = SipHasher13::new();
     hasher.write(cluster.as_bytes());

@@ -1,7 +1,8 @@
-//! The id of an incarnation is random or a hash, except that its first two bytes hold its *generation*:
-//! the number of the recovery that began it.
+//! The id of an incarnation is random or a hash, except that its first two bytes hold its
+//! *generation*: the number of the recovery that began it.
 //!
-//! Two incarnations of one generation use the same leader epochs for different records, so a node may only move to a higher one.
+//! Two incarnations of one generation use the same leader epochs for different records, so a node
+//! may only move to a higher one.
 
 use uuid::Uuid;
 

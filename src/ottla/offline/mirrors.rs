@@ -19,7 +19,8 @@ pub(super) fn pauses(image: &MetadataImage) -> Vec<Record> {
         .collect()
 }
 
-/// Says what each mirror of the new cluster does at the start, and whether clients can write. `flag` is the command's way to pause it.
+/// Says what each mirror of the new cluster does at the start, and whether clients can write.
+/// `flag` is the command's way to pause it.
 pub(super) fn warnings(image: &MetadataImage, flag: &str) -> impl Iterator<Item = String> {
     let mirrors = image.mirrors();
     let of_mirrors = mirrors.iter().filter_map(move |(name, it)| {

@@ -1,4 +1,5 @@
-//! The work of `ottla quorum recover`: a stopped node begins a new incarnation of its cluster, or enters one (decision 0036).
+//! The work of `ottla quorum recover`: a stopped node begins a new incarnation of its cluster, or
+//! enters one (decision 0036).
 //!
 //! Everything is read and decided before the operator confirms, and nothing is written until then.
 

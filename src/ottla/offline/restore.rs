@@ -1,7 +1,8 @@
-//! The work of `ottla cluster restore`: a backup becomes the directories of a new node (decision 0040).
+//! The work of `ottla cluster restore`: a backup becomes the directories of a new node (decision
+//! 0040).
 //!
-//! B2: the old cluster's prefix is only read. The new directories are written like those of an import, and the cluster begins in the
-//! same way (decision 0038).
+//! B2: the old cluster's prefix is only read. The new directories are written like those of an
+//! import, and the cluster begins in the same way (decision 0038).
 
 mod choice;
 mod image;
@@ -115,7 +116,8 @@ async fn restore(
     Ok(report)
 }
 
-/// An id that is equal on all nodes that were restored in the same way. Its generation is 0, so no node of the old cluster can rejoin.
+/// An id that is equal on all nodes that were restored in the same way. Its generation is 0, so no
+/// node of the old cluster can rejoin.
 fn incarnation(
     plan: &image::Plan<'_>,
     image: &MetadataImage,
@@ -138,7 +140,8 @@ fn incarnation(
         plan.keeps_records
     ]);
     let mut inputs = inputs.to_string();
-    // Further inputs count only where they have an effect, so that a restore that an earlier release began can be continued.
+    // Further inputs count only where they have an effect, so that a restore that an earlier
+    // release began can be continued.
     if plan.pauses_mirrors && image.mirrors().iter().next().is_some() {
         inputs += "paused";
     }

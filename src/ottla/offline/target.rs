@@ -1,7 +1,7 @@
 //! The data directories that an import or a restore creates.
 //!
-//! The first write marks a directory as unfinished, and the last one removes the mark. No node starts on a marked directory, and
-//! only a marked directory is ever emptied.
+//! The first write marks a directory as unfinished, and the last one removes the mark. No node
+//! starts on a marked directory, and only a marked directory is ever emptied.
 
 mod judge;
 
@@ -36,11 +36,13 @@ pub(crate) type JournalEntry = (usize, LogKey, LogState);
 
 pub(crate) struct Target {
     pub(crate) dirs: Vec<TargetDir>,
-    /// The logs that stay if an attempt with the same incarnation has left them, each with the position of its directory.
+    /// The logs that stay if an attempt with the same incarnation has left them, each with the
+    /// position of its directory.
     pub(crate) resumable: BTreeSet<(usize, String)>,
     /// The position of the directory for the quorum's log.
     metadata: usize,
-    /// The directories that this import has locked and may have written to, with their marked properties.
+    /// The directories that this import has locked and may have written to, with their marked
+    /// properties.
     begun: Vec<(StoppedDir, MetaProperties)>,
 }
 
@@ -52,7 +54,8 @@ pub(crate) struct TargetDir {
 }
 
 impl Target {
-    /// Checks that the node's data directories are empty, and lie outside of the `sources`. It writes nothing.
+    /// Checks that the node's data directories are empty, and lie outside of the `sources`. It
+    /// writes nothing.
     pub(crate) fn check(config: &NodeConfig, sources: &[PathBuf]) -> Result<Self> {
         let mut taken = Vec::new();
         for path in sources {
@@ -86,8 +89,8 @@ impl Target {
         })
     }
 
-    /// A dry run's refusal if the disks together have less room than the copies need. An import tries anyway, because a file system may
-    /// share or compress blocks.
+    /// A dry run's refusal if the disks together have less room than the copies need. An import
+    /// tries anyway, because a file system may share or compress blocks.
     pub(crate) fn lack_of_room(&self, needed: u64) -> Option<Finding> {
         let disks = self
             .dirs
@@ -106,7 +109,8 @@ impl Target {
         })
     }
 
-    /// Locks and marks the directories. They take the `ids` by which the metadata place the replicas, and otherwise new ones.
+    /// Locks and marks the directories. They take the `ids` by which the metadata place the
+    /// replicas, and otherwise new ones.
     pub(crate) fn begin(
         &mut self,
         cluster: Uuid,
@@ -138,7 +142,8 @@ impl Target {
                 format_cluster_id(incarnation),
             );
             if at == self.metadata {
-                // A node that is imported a second time has the same directory id, but has forgotten its votes.
+                // A node that is imported a second time has the same directory id, but has
+                // forgotten its votes.
                 notes.insert(
                     QUORUM_VOTER_KEY.to_owned(),
                     format_cluster_id(Uuid::new_v4()),
@@ -190,7 +195,8 @@ impl Target {
         Ok(())
     }
 
-    /// Leaves the directories marked for another attempt. Returns false if they hold no records, or cannot be marked.
+    /// Leaves the directories marked for another attempt. Returns false if they hold no records, or
+    /// cannot be marked.
     pub(crate) fn suspend(&self) -> bool {
         let has_records = self.resumable.iter().any(|(at, name)| {
             segments(&self.dirs[*at].path.join(name))
@@ -202,7 +208,8 @@ impl Target {
             })
     }
 
-    /// Removes what was written. Whatever cannot be removed keeps its mark, and the next import removes it.
+    /// Removes what was written. Whatever cannot be removed keeps its mark, and the next import
+    /// removes it.
     pub(crate) fn undo(&mut self) {
         for ((dir, marked), target) in self.begun.drain(..).zip(&self.dirs) {
             let path = dir.path();

@@ -1,7 +1,7 @@
 //! Ports for servers that start later, or start again, at the same place.
 //!
-//! - The kernel gives outgoing connections a port from a range of its own. A port out of that range may be taken by
-//!   anybody's connection while its server is down, so these lie below it.
+//! - The kernel gives outgoing connections a port from a range of its own. A port out of that range
+//!   may be taken by anybody's connection while its server is down, so these lie below it.
 //! - A process gets none twice; that it holds them until the server starts is not needed.
 
 use std::io;

@@ -1,9 +1,10 @@
-//! The leader's side of joining. The leader checks a node's join request, stores the node's roles, and wakes the
-//! membership manager, which adds the node.
+//! The leader's side of joining. The leader checks a node's join request, stores the node's roles,
+//! and wakes the membership manager, which adds the node.
 //!
-//! - The leader commits the node's roles to the metadata before it accepts the join request. Thus no leader can make the node a voter
-//!   without knowing its roles.
-//! - A join request from a new address is refused while another process with the same node id answers at the old address.
+//! - The leader commits the node's roles to the metadata before it accepts the join request. Thus
+//!   no leader can make the node a voter without knowing its roles.
+//! - A join request from a new address is refused while another process with the same node id
+//!   answers at the old address.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -23,8 +24,9 @@ impl From<AlterNodesError> for Outcome {
 }
 
 impl MembershipManager {
-    /// Handles a node's encoded request to join the quorum (`request`). Returns the encoded response, or an empty vector after a
-    /// failure. The work runs on the quorum's runtime, which owns the connections to other nodes.
+    /// Handles a node's encoded request to join the quorum (`request`). Returns the encoded
+    /// response, or an empty vector after a failure. The work runs on the quorum's runtime, which
+    /// owns the connections to other nodes.
     pub(crate) async fn on_join_call(self: Arc<Self>, request: &[u8]) -> Vec<u8> {
         let Some(request) = JoinRequest::decode(request) else {
             return Vec::new();
@@ -108,14 +110,16 @@ impl MembershipManager {
                 .verify_joining_node(&joining_node, others.collect())
                 .await
             {
-                // Two processes claim this node id. The one that is asking now matches the stored membership, so the other is a copy
-                // that asked to join while the real member was down. `Duplicate` would make the real member exit, so answer `Wait`.
+                // Two processes claim this node id. The one that is asking now matches the stored
+                // membership, so the other is a copy that asked to join while the real member was
+                // down. `Duplicate` would make the real member exit, so answer `Wait`.
                 Err(Outcome::Duplicate(reason)) if is_member => return Err(Outcome::Wait(reason)),
                 checked => checked?,
             }
         }
-        // Ask the controller to store the joining node's `NodeRecord`. It may refuse the node because of the cluster's feature level.
-        // Skip this step only if the stored record is already correct, and the joining node is a member or is in this leader's --peers.
+        // Ask the controller to store the joining node's `NodeRecord`. It may refuse the node
+        // because of the cluster's feature level. Skip this step only if the stored record is
+        // already correct, and the joining node is a member or is in this leader's --peers.
         let is_listed = self
             .peer_poller
             .connections
@@ -150,8 +154,8 @@ impl MembershipManager {
         Ok(())
     }
 
-    /// Checks that the joining node answers at the address that it gave, and that no second process with the same node id answers at any of
-    /// the addresses in `others`.
+    /// Checks that the joining node answers at the address that it gave, and that no second process
+    /// with the same node id answers at any of the addresses in `others`.
     async fn verify_joining_node(
         &self,
         joining_node: &JoiningNode,
@@ -188,8 +192,9 @@ impl MembershipManager {
             )));
         }
         for other in others.iter().filter(|other| *other != address) {
-            // A node that answers at `other` with the same id is a duplicate, unless it reports `address` as its own address.
-            // In that case it is the joining node itself, reached under a second host name.
+            // A node that answers at `other` with the same id is a duplicate, unless it reports
+            // `address` as its own address. In that case it is the joining node itself, reached
+            // under a second host name.
             if let Ok((hello, members)) = call_hello(other).await
                 && (hello.node, hello.quorum_id()) == (id, me.quorum_id())
                 && !members.contains(&(id, address.clone()))

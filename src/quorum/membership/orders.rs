@@ -1,7 +1,9 @@
-//! Carries out an operator's requests (*orders*) to add a voter, remove a voter or transfer the leadership.
+//! Carries out an operator's requests (*orders*) to add a voter, remove a voter or transfer the
+//! leadership.
 //!
-//! An order to add or remove a voter is first stored in that node's metadata record, in the field `seat`. The request then waits until
-//! the membership has changed. If the leadership moves meanwhile, the new leader makes the change.
+//! An order to add or remove a voter is first stored in that node's metadata record, in the field
+//! `seat`. The request then waits until the membership has changed. If the leadership moves
+//! meanwhile, the new leader makes the change.
 
 use std::fmt;
 use std::pin::Pin;
@@ -20,17 +22,21 @@ use super::MembershipManager;
 use super::registry::AlterNodesError;
 use crate::broker_id;
 
-/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's former path.
+/// The name of this module's logger. Operators' settings refer to it, so it keeps the module's
+/// former path.
 const LOG_TARGET: &str = "ottla_quorum::keeper::orders";
 
-/// The polling interval while an operator's request to change the voters or the leader is in progress.
+/// The polling interval while an operator's request to change the voters or the leader is in
+/// progress.
 pub(super) const ORDER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const ORDER_TIMEOUT: Duration = Duration::from_secs(15);
-/// If an operator's request fails because a quorum member seems to be behind, it is retried for this long. To a new leader, even a healthy
-/// member seems to be behind until it has answered a Raft call, which it does within this time.
+/// If an operator's request fails because a quorum member seems to be behind, it is retried for
+/// this long. To a new leader, even a healthy member seems to be behind until it has answered a
+/// Raft call, which it does within this time.
 const ORDER_RETRY_WINDOW: Duration = Duration::from_millis(600);
 
-/// The handle through which the rest of the node reads the quorum's status and requests changes of the voters or the leader.
+/// The handle through which the rest of the node reads the quorum's status and requests changes of
+/// the voters or the leader.
 #[derive(Clone)]
 pub struct QuorumHandle(pub(crate) Arc<MembershipManager>);
 
@@ -66,7 +72,8 @@ impl QuorumView for QuorumHandle {
 }
 
 impl QuorumHandle {
-    /// If this node is the leader and has a suitable successor, tries to transfer the leadership. Called before a shutdown.
+    /// If this node is the leader and has a suitable successor, tries to transfer the leadership.
+    /// Called before a shutdown.
     pub async fn transfer_leadership_at_shutdown(self) {
         let metrics = self.metrics();
         let successor = self.0.voter_selection_input().successor(&metrics);
@@ -97,7 +104,8 @@ impl MembershipManager {
         let heard_by = Instant::now() + ORDER_RETRY_WINDOW;
         let node = loop {
             match check().await {
-                // Retry for a moment, because right after an election or another change, a healthy member can seem to be behind.
+                // Retry for a moment, because right after an election or another change, a healthy
+                // member can seem to be behind.
                 Err(
                     OrderError::Behind(_)
                     | OrderError::CostsMajority

@@ -1,4 +1,5 @@
-//! Reads and changes the node records in the metadata. Also converts them into a `Seating`, from which the quorum chooses its voters.
+//! Reads and changes the node records in the metadata. Also converts them into a `Seating`, from
+//! which the quorum chooses its voters.
 
 use std::time::Duration;
 
@@ -68,10 +69,12 @@ impl NodeRegistry {
         }
     }
 
-    /// Marks the dead nodes that are listed in the cluster metadata as leaving, by adding them to `seating.leaving.members`. Registered
-    /// brokers, voters, and nodes that are waiting to become voters are exempt.
+    /// Marks the dead nodes that are listed in the cluster metadata as leaving, by adding them to
+    /// `seating.leaving.members`. Registered brokers, voters, and nodes that are waiting to become
+    /// voters are exempt.
     ///
-    /// If a leaving node has already left the quorum, returns its id, so that the caller can remove it from the metadata too.
+    /// If a leaving node has already left the quorum, returns its id, so that the caller can remove
+    /// it from the metadata too.
     pub(super) fn mark_dead_nodes_as_leaving(
         &self,
         metrics: &Metrics,
@@ -96,7 +99,8 @@ impl NodeRegistry {
 }
 
 impl MembershipManager {
-    /// Returns the record of `node` from the local metadata, or the default record if none is stored.
+    /// Returns the record of `node` from the local metadata, or the default record if none is
+    /// stored.
     pub(crate) fn record(&self, node: BrokerId) -> NodeRecord {
         let registry = self.registry.as_ref();
         registry
@@ -104,8 +108,8 @@ impl MembershipManager {
             .unwrap_or_default()
     }
 
-    /// Whether the `NodeRecord` that a joining node has sent matches the stored one. The `seat` field (whether the node should vote) is
-    /// ignored, because a joining node does not send it.
+    /// Whether the `NodeRecord` that a joining node has sent matches the stored one. The `seat`
+    /// field (whether the node should vote) is ignored, because a joining node does not send it.
     pub(crate) fn stored_record_matches(&self, joining_node: &JoiningNode) -> bool {
         let seat = joining_node.record.seat;
         joining_node.record

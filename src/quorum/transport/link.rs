@@ -1,14 +1,17 @@
 //! A connection to one node, which is opened on demand and reopened after a failure.
 //!
-//! - A separate task opens the connection, because a DNS lookup or a connect can take longer than the caller's timeout. The task continues
-//!   when the caller times out, and the next call finds the connection open.
+//! - A separate task opens the connection, because a DNS lookup or a connect can take longer than
+//!   the caller's timeout. The task continues when the caller times out, and the next call finds
+//!   the connection open.
 //! - Only one attempt runs at a time, and all callers wait for it.
-//! - The link keeps an address for as long as it works, and moves on to the node's next address after a failed attempt.
-//! - If the link is for a specific node, that node must first identify itself with `Hello`. An outdated `--peers` may point to a different
-//!   node. Without this check, the link would stay connected to that wrong node and never try the right address. A peer that closes the
+//! - The link keeps an address for as long as it works, and moves on to the node's next address
+//!   after a failed attempt.
+//! - If the link is for a specific node, that node must first identify itself with `Hello`. An
+//!   outdated `--peers` may point to a different node. Without this check, the link would stay
+//!   connected to that wrong node and never try the right address. A peer that closes the
 //!   connection instead of answering counts as unreachable.
-//! - A cluster restored from a backup has the same ids as the original. So the link also asks the [`AddressRoster`] whether the called node
-//!   belongs to this cluster.
+//! - A cluster restored from a backup has the same ids as the original. So the link also asks the
+//!   [`AddressRoster`] whether the called node belongs to this cluster.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -36,7 +39,8 @@ type ConnectResult = Result<Arc<PeerConnection>, Arc<OpenError>>;
 /// A connection attempt. The value is `None` while the attempt is in progress.
 type ConnectAttempt = watch::Receiver<Option<ConnectResult>>;
 
-/// A node id and its directory id. A node with a wiped disk gets a new directory id, and refuses calls that carry the old directory id.
+/// A node id and its directory id. A node with a wiped disk gets a new directory id, and refuses
+/// calls that carry the old directory id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Identity {
     pub(super) node: NodeId,
@@ -48,15 +52,18 @@ pub(crate) struct Identity {
 pub(super) struct LazyConnection {
     /// The addresses at which the node may be listening.
     addresses: Vec<String>,
-    /// The node id and directory id that the called node must have. With `None`, any node is accepted.
+    /// The node id and directory id that the called node must have. With `None`, any node is
+    /// accepted.
     addressee: Option<Identity>,
     limits: PeerLimits,
     security: ClientSecurity,
     roster: Arc<AddressRoster>,
-    /// Whether this link has already warned that the peer may belong to another copy of the cluster (`OpenError::Foreign`), or that the
-    /// peer's cluster has a running node with this node's id (`OpenError::Twin`).
+    /// Whether this link has already warned that the peer may belong to another copy of the cluster
+    /// (`OpenError::Foreign`), or that the peer's cluster has a running node with this node's id
+    /// (`OpenError::Twin`).
     has_warned: AtomicBool,
-    /// Whether the wrong node has answered a connection attempt. Cleared when an attempt reaches the intended node again.
+    /// Whether the wrong node has answered a connection attempt. Cleared when an attempt reaches
+    /// the intended node again.
     has_met_other_node: AtomicBool,
     /// The index in `addresses`, modulo its length, of the address for the next connection attempt.
     next_address_index: AtomicUsize,
@@ -73,22 +80,25 @@ pub(crate) enum OpenError {
     /// The peer accepted the connection but did not answer `Hello`.
     #[error("{address} did not identify itself as a quorum node: {source}")]
     Silent { address: String, source: PeerError },
-    /// The response is not a valid `Hello`. The peer is not an ottla node, or is not ready to identify itself.
+    /// The response is not a valid `Hello`. The peer is not an ottla node, or is not ready to
+    /// identify itself.
     #[error("{address} did not identify itself as a quorum node: {source}")]
     Unknown { address: String, source: HelloError },
     /// The peer has an unexpected node id or directory id.
     #[error("{address} is node {} with directory {}{}", found.node, found.directory, describe_dns_resolution(address))]
     Other { address: String, found: Identity },
-    /// The node at `address` has the expected ids, but may belong to another copy of the cluster, such as a restored backup.
-    /// `AddressRoster::check_same_cluster` decides this from the addresses that the two nodes have on record.
+    /// The node at `address` has the expected ids, but may belong to another copy of the cluster,
+    /// such as a restored backup. `AddressRoster::check_same_cluster` decides this from the
+    /// addresses that the two nodes have on record.
     #[error(
         "the node at {address}, an address stored in the metadata, was started with other --peers than this node and is not \
          called. This is expected in a copy of a running cluster. Otherwise give all nodes the same --peers, or give this \
          node --join"
     )]
     Foreign { address: String },
-    /// The called node's cluster already has a running process with this node's id, at the address `twin`. Either this node is a restored
-    /// copy, or this node has moved and its old process was not stopped.
+    /// The called node's cluster already has a running process with this node's id, at the address
+    /// `twin`. Either this node is a restored copy, or this node has moved and its old process was
+    /// not stopped.
     #[error(
         "the node at {address} is not called, because its cluster has a running node with this node's id at {twin}. If this \
          node is a copy, remove the original's addresses from --peers. If it has moved, stop the old process"
@@ -123,7 +133,8 @@ impl LazyConnection {
         }
     }
 
-    /// Returns the connection, waiting up to `within` for it to open. Must be called within the runtime that will drive the connection.
+    /// Returns the connection, waiting up to `within` for it to open. Must be called within the
+    /// runtime that will drive the connection.
     ///
     /// # Errors
     /// See [`OpenError`]. After a failed attempt, the next call tries the next address.
@@ -174,7 +185,8 @@ impl LazyConnection {
         if let Err(error) = &reached {
             tracing::debug!(%error, "a node was not found where it was looked for");
             let is_of_a_copy = match error {
-                // If this node has no `--peers`, skip the warning: the node logs the cause when its request to join fails.
+                // If this node has no `--peers`, skip the warning: the node logs the cause when its
+                // request to join fails.
                 OpenError::Foreign { .. } => !self.roster.peers.is_empty(),
                 other => matches!(other, OpenError::Twin { .. }),
             };
@@ -203,9 +215,10 @@ impl LazyConnection {
             return Err(OpenError::Other { address, found });
         }
         if self.has_met_other_node.swap(false, Ordering::Relaxed) {
-            // An earlier attempt reached the wrong node, perhaps because two nodes swapped their IP addresses. Now that the right node
-            // answers, break the connections that reached this host name at another IP address. Those that do not check their peer's
-            // identity would otherwise stay with the wrong node.
+            // An earlier attempt reached the wrong node, perhaps because two nodes swapped their IP
+            // addresses. Now that the right node answers, break the connections that reached this
+            // host name at another IP address. Those that do not check their peer's identity would
+            // otherwise stay with the wrong node.
             let (host, _) = split_host_port(&address);
             hosts::break_connections(host, |it| it != connection.peer_ip());
         }
@@ -220,7 +233,8 @@ impl LazyConnection {
         }
     }
 
-    /// Whether `address` leads to another process that has this node's id, and that has the same cluster id as the peer `member`.
+    /// Whether `address` leads to another process that has this node's id, and that has the same
+    /// cluster id as the peer `member`.
     async fn duplicate_of_this_node_runs_at(&self, address: &str, member: &Hello) -> bool {
         let Ok(connection) = self.connect(address).await else {
             return false;
@@ -242,7 +256,8 @@ impl LazyConnection {
     }
 }
 
-/// Requests the peer's `Hello`, together with the addresses that the peer has on record for the cluster's nodes.
+/// Requests the peer's `Hello`, together with the addresses that the peer has on record for the
+/// cluster's nodes.
 async fn request_hello(
     connection: &PeerConnection,
     address: &str,
@@ -284,19 +299,20 @@ fn is_pending_or_open(opening: &ConnectAttempt) -> bool {
     match &*opening.borrow() {
         Some(Ok(connection)) => !connection.is_broken(),
         Some(Err(_)) => false,
-        // The attempt has no result yet, so it is pending unless its task was dropped, as happens when the task's runtime shuts down.
-        // `has_changed` returns an error in that case.
+        // The attempt has no result yet, so it is pending unless its task was dropped, as happens
+        // when the task's runtime shuts down. `has_changed` returns an error in that case.
         None => opening.has_changed().is_ok(),
     }
 }
 
-/// Returns a clause such as `; h1 resolved to 10.0.0.7` to append to a message about `address`, which has the form `host:port`.
-/// The clause may be empty; see [`hosts::resolution_note`].
+/// Returns a clause such as `; h1 resolved to 10.0.0.7` to append to a message about `address`,
+/// which has the form `host:port`. The clause may be empty; see [`hosts::resolution_note`].
 pub(crate) fn describe_dns_resolution(address: &str) -> String {
     hosts::resolution_note(split_host_port(address).0)
 }
 
-/// Splits `host:port`, and removes the brackets around an IPv6 address. A missing or invalid port becomes 0, so connecting fails later.
+/// Splits `host:port`, and removes the brackets around an IPv6 address. A missing or invalid port
+/// becomes 0, so connecting fails later.
 pub fn split_host_port(address: &str) -> (&str, u16) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
     let host = host.strip_prefix('[').unwrap_or(host);
@@ -317,8 +333,8 @@ mod tests {
         unacknowledged: None,
     };
 
-    /// Regression: a DNS lookup that took 50 ms kept a leader from ever reaching its follower. Each append timed out after 40 ms, which
-    /// also cancelled the connection attempt.
+    /// Regression: a DNS lookup that took 50 ms kept a leader from ever reaching its follower. Each
+    /// append timed out after 40 ms, which also cancelled the connection attempt.
     #[tokio::test]
     async fn a_callers_timeout_does_not_cancel_the_connection_attempt() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -331,7 +347,8 @@ mod tests {
             Arc::default(),
         ));
         for _ in 0..30_000 {
-            // Each call times out at once. The connection can therefore open only if the attempt continues after the caller has given up.
+            // Each call times out at once. The connection can therefore open only if the attempt
+            // continues after the caller has given up.
             if link.wait_for_connection(Duration::ZERO).await.is_ok() {
                 return;
             }

@@ -1,4 +1,5 @@
-//! The parameters in a call's URL. As in Confluent's registry, a call ignores those that it does not know.
+//! The parameters in a call's URL. As in Confluent's registry, a call ignores those that it does
+//! not know.
 
 use serde_json::Value;
 

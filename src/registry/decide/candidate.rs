@@ -1,7 +1,7 @@
 //! Finds the version of a subject that has an offered schema, however the caller has spelled it.
 //!
-//! The exact text wins, then the canonical text, and then the key, which ignores all that Java's printers lose. So each of two versions
-//! with the same key is found by its own text.
+//! The exact text wins, then the canonical text, and then the key, which ignores all that Java's
+//! printers lose. So each of two versions with the same key is found by its own text.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -40,8 +40,9 @@ impl ValidOffer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Match {
     None,
-    /// The same key, but some message has other indexes. This is enough for a lookup. It is not enough for a registration, because the
-    /// producer goes on to write the indexes of its own schema.
+    /// The same key, but some message has other indexes. This is enough for a lookup. It is not
+    /// enough for a registration, because the producer goes on to write the indexes of its own
+    /// schema.
     Key,
     KeyAndIndexes,
     Text,
@@ -156,8 +157,8 @@ impl<'a> Candidate<'a> {
         valid.as_ref().map_err(Refusal::clone)
     }
 
-    /// Compares two schemas without their annotations. The stored text need not be canonical, because another registry may have
-    /// printed it.
+    /// Compares two schemas without their annotations. The stored text need not be canonical,
+    /// because another registry may have printed it.
     pub(super) fn match_with(&self, stored: &Arc<Stored>) -> Match {
         let judged = || {
             let new = self.valid().ok()?;
@@ -173,7 +174,8 @@ impl<'a> Candidate<'a> {
         judged().unwrap_or(Match::None)
     }
 
-    /// Whether a version has the wanted annotations, and the offer's id and number if it names them.
+    /// Whether a version has the wanted annotations, and the offer's id and number if it names
+    /// them.
     fn fits(&self, version: &Version, wanted: &Wanted<'_>) -> bool {
         let own = &version.schema.content.annotations;
         let has_label = |label: &str| match own.version() {
@@ -191,7 +193,8 @@ impl<'a> Candidate<'a> {
             && wanted.annotations.matches(own)
     }
 
-    /// The closest match, if it reaches `least`. Of equally close ones, the earlier of `choices` wins, and then the newer version.
+    /// The closest match, if it reaches `least`. Of equally close ones, the earlier of `choices`
+    /// wins, and then the newer version.
     pub(super) fn find(
         &self,
         choices: &[Wanted<'_>],
@@ -241,7 +244,8 @@ mod tests {
 
     #[test]
     fn a_text_matches_more_closely_than_a_key() {
-        // The spelling, the same key, the same indexes, the references, `normalize`, and the verdict.
+        // The spelling, the same key, the same indexes, the references, `normalize`, and the
+        // verdict.
         for row in [
             (Canonical, true, true, Equal, false, Match::Text),
             (

@@ -1,4 +1,5 @@
-//! Deletes versions and subjects. A soft deletion keeps the schema readable by its id, and must come before a permanent one.
+//! Deletes versions and subjects. A soft deletion keeps the schema readable by its id, and must
+//! come before a permanent one.
 
 use serde_json::json;
 
@@ -80,7 +81,8 @@ impl Case<'_> {
         })
     }
 
-    /// Checks that these versions may go, and returns the tombstones of everything that goes for good.
+    /// Checks that these versions may go, and returns the tombstones of everything that goes for
+    /// good.
     fn remove(&self, doomed: &[&Version], is_permanent: bool) -> Result<Vec<Entry>> {
         self.check_writable()?;
         let subject = self.subject();

@@ -1,4 +1,5 @@
-//! The calls that list or fetch what is stored. A caller learns only about the subjects that it may describe.
+//! The calls that list or fetch what is stored. A caller learns only about the subjects that it may
+//! describe.
 
 use std::collections::BTreeSet;
 
@@ -171,7 +172,8 @@ impl<'a> Case<'a> {
         )
     }
 
-    /// Succeeds if the id is in the subject of the query. Without one, the subject is a prefix and the name of one of the schema's records.
+    /// Succeeds if the id is in the subject of the query. Without one, the subject is a prefix and
+    /// the name of one of the schema's records.
     pub(super) fn validate(&self, id: SchemaId) -> Result<Reply> {
         let first = self.visible_versions_with_id(id)?.next();
         let subjects = match (self.query().text("subject"), first) {

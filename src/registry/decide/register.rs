@@ -29,7 +29,8 @@ fn reasons(conflicts: &Conflicts, number: i32) -> Vec<String> {
 }
 
 impl Case<'_> {
-    /// A version without metadata or rules keeps those of the latest one. Clients encrypt fields by these rules.
+    /// A version without metadata or rules keeps those of the latest one. Clients encrypt fields by
+    /// these rules.
     fn inherited_annotations(&self, own: &Annotations) -> Annotations {
         let mut all = own.clone();
         if let Some(latest) = self.versions(false).next_back() {
@@ -81,7 +82,8 @@ impl Case<'_> {
         Ok(Reply::json(&answer))
     }
 
-    /// The reasons for the newest of the `earlier` versions that conflicts with `new` at the subject's level.
+    /// The reasons for the newest of the `earlier` versions that conflicts with `new` at the
+    /// subject's level.
     fn incompatibilities(&self, new: &Candidate<'_>, earlier: &[&Version]) -> Result<Vec<String>> {
         let level = self.level();
         let count = match level {
@@ -131,11 +133,13 @@ impl Case<'_> {
         if !is_import {
             choices.push(Wanted {
                 annotations: &inherited,
-                // The next number asks for a new version. Any other gets replaced, so a repeated call must match without it.
+                // The next number asks for a new version. Any other gets replaced, so a repeated
+                // call must match without it.
                 label: own.version().filter(|it| it.parse().ok() == next),
             });
         }
-        // Every producer registers its schema when it starts, so this has to succeed in a read-only registry too.
+        // Every producer registers its schema when it starts, so this has to succeed in a read-only
+        // registry too.
         if let Some(known) = new.find(&choices, Match::KeyAndIndexes, false)? {
             return self.show(known, Shape::Object).map(Decision::from);
         }
@@ -172,8 +176,8 @@ impl Case<'_> {
         })
     }
 
-    /// The offer in the form in which it is stored. A schema that another registry has accepted can go into further subjects, even if
-    /// ottla cannot parse it.
+    /// The offer in the form in which it is stored. A schema that another registry has accepted can
+    /// go into further subjects, even if ottla cannot parse it.
     fn storable_content(&self, new: &Candidate<'_>) -> Result<Content> {
         let refusal = match new.valid() {
             Ok(valid) => return Ok(valid.content.clone()),
@@ -270,7 +274,8 @@ impl Case<'_> {
         })
     }
 
-    /// Takes the caller's id and version without a check of compatibility, unless another schema has or had them (G2).
+    /// Takes the caller's id and version without a check of compatibility, unless another schema
+    /// has or had them (G2).
     fn import(&self, offer: &Offer, new: &Candidate<'_>, number: i32) -> Result<Registration> {
         let subject = self.subject();
         let content = &new.valid()?.content;

@@ -1,4 +1,5 @@
-//! Collects the texts of a schema and of the versions that it refers to. A reference is only ever looked up in the registry.
+//! Collects the texts of a schema and of the versions that it refers to. A reference is only ever
+//! looked up in the registry.
 
 use std::sync::Arc;
 
@@ -44,7 +45,8 @@ fn source(registry: &Registry, sees: &dyn Fn(&str) -> bool, content: &Content) -
 struct ImportCollector<'a> {
     registry: &'a Registry,
     sees: &'a dyn Fn(&str) -> bool,
-    /// The names that have been met. Their number bounds the recursion, even if another registry has stored a cycle.
+    /// The names that have been met. Their number bounds the recursion, even if another registry
+    /// has stored a cycle.
     names: Vec<&'a str>,
     imports: Vec<(String, Arc<str>)>,
 }

@@ -19,7 +19,8 @@ const LEVELS: &[&str] = &[
 const MODES: &[&str] = &["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
 /// The stored name of the field that a PUT calls `compatibility`.
 const LEVEL: &str = "compatibilityLevel";
-/// If another registry has stored one of these, ottla would register something else than that registry.
+/// If another registry has stored one of these, ottla would register something else than that
+/// registry.
 const UNSUPPORTED: [&str; 6] = [
     "alias",
     "compatibilityGroup",
@@ -224,7 +225,8 @@ impl<'a> Case<'a> {
         }
         let mut value = self.own_setting(kind).cloned().unwrap_or_else(|| json!({}));
         let mut echo = json!({});
-        // Karapace needs a level in every value. A subject's cannot get one, because it would stop following the registry's.
+        // Karapace needs a level in every value. A subject's cannot get one, because it would stop
+        // following the registry's.
         if kind == Setting::Config && self.call.subject.is_none() {
             value[LEVEL] = self.level().into();
         }

@@ -1,4 +1,5 @@
-//! The schemas that were used last, in their parsed form. The registry's thread never locks this cache.
+//! The schemas that were used last, in their parsed form. The registry's thread never locks this
+//! cache.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +13,8 @@ use crate::reply::Result;
 
 /// Counts the bytes of texts. A parsed schema takes some tens of times as much memory as its text.
 const BYTES_MAX: usize = 4 << 20;
-/// What an entry counts beside its texts. Even a short Protobuf schema has a copy of each built-in file that it imports.
+/// What an entry counts beside its texts. Even a short Protobuf schema has a copy of each built-in
+/// file that it imports.
 const OVERHEAD_BYTES: usize = 16 << 10;
 
 #[derive(Default)]

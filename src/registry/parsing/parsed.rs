@@ -78,7 +78,8 @@ pub(super) struct Parsed {
     expanded: Option<String>,
     key: String,
     serialized: OnceLock<Option<Arc<str>>>,
-    /// The size with the full name of each type. A long namespace makes this far larger than the source.
+    /// The size with the full name of each type. A long namespace makes this far larger than the
+    /// source.
     pub(super) spelled_out_bytes: usize,
 }
 

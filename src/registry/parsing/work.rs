@@ -20,7 +20,8 @@ pub struct Work {
 }
 
 impl Work {
-    /// Keeps the parsed forms of at most this much text from now on, and of the latest schema in any case.
+    /// Keeps the parsed forms of at most this much text from now on, and of the latest schema in
+    /// any case.
     pub fn limit_cache(&self, text_bytes: usize) {
         self.cache.limit_to(text_bytes);
     }
@@ -74,7 +75,8 @@ impl Work {
         }
     }
 
-    /// Whether the question was asked twice, or another call has ruled the stored schema out meanwhile.
+    /// Whether the question was asked twice, or another call has ruled the stored schema out
+    /// meanwhile.
     fn is_needless(&self, question: &Question) -> bool {
         let is_ruled_out = matches!(question, Question::Likeness(pair, new) if pair.stored.rules_out(pair.generation, *new));
         is_ruled_out || self.sheet.lock().answered.contains_key(&question.key())

@@ -38,7 +38,8 @@ fn a_flawed_schema_is_refused_unless_the_registry_takes_it_over() {
     assert!(world.register("a", &with(user("bool b = 2;"), "references", references)) > 7);
 }
 
-/// A subject's default metadata becomes a part of the stored schema, but a producer does not send it.
+/// A subject's default metadata becomes a part of the stored schema, but a producer does not send
+/// it.
 #[test]
 fn a_flawed_schema_is_held_whatever_its_metadata_is() {
     let offer = proto("import 'google/type/localized_text.proto'; message M {}");

@@ -1,4 +1,5 @@
-//! What the registry writes, what it makes of another registry's records, and which ids it gives out.
+//! What the registry writes, what it makes of another registry's records, and which ids it gives
+//! out.
 
 use ottla_coordinator::Machine as _;
 use ottla_coordinator::core::Event;

@@ -1,4 +1,5 @@
-//! Java prints a schema again before it looks it up. The canonical text used to decide, so many such lookups failed with 40403.
+//! Java prints a schema again before it looks it up. The canonical text used to decide, so many
+//! such lookups failed with 40403.
 
 use serde_json::{Value, json};
 
@@ -122,7 +123,8 @@ fn a_text_with_inherited_metadata_wins_over_a_key_without_any() {
     assert_eq!(world.register("a", &second), 2);
 }
 
-/// The registry remembered a checksum of the version with its old reference, and ruled the version out by it.
+/// The registry remembered a checksum of the version with its old reference, and ruled the version
+/// out by it.
 #[test]
 fn a_version_is_found_after_another_registry_has_replaced_its_reference() {
     let mut world = World::new();

@@ -1,4 +1,5 @@
-//! The machine parses and compares nothing itself. It used to, so one large check delayed every other call.
+//! The machine parses and compares nothing itself. It used to, so one large check delayed every
+//! other call.
 
 use std::sync::Arc;
 

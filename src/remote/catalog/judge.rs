@@ -5,7 +5,8 @@ use super::{Entry, Expiry, Retention};
 /// Returns the expired backups among `all`, which must be ordered oldest first. `restoring` has the
 /// ids of the backups from which topics are being restored.
 pub(super) fn expiry(all: &[Entry], retention: &Retention, restoring: &[i64]) -> Expiry {
-    // A backup that was never recorded may lack objects, so it does not displace the newest recorded one.
+    // A backup that was never recorded may lack objects, so it does not displace the newest
+    // recorded one.
     let newest = [
         all.last(),
         all.iter().rfind(|it| !it.is_partial),
@@ -46,7 +47,8 @@ mod tests {
         keeps_newest: false,
     };
 
-    /// One backup for each letter, with ids from 1: `r` is recorded, `u` is complete but unrecorded, and `p` is partial.
+    /// One backup for each letter, with ids from 1: `r` is recorded, `u` is complete but
+    /// unrecorded, and `p` is partial.
     fn backups(kinds: &str) -> Vec<Entry> {
         let recorded = |number| BackupRef {
             object: ObjectRef {

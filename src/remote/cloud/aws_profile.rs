@@ -1,6 +1,8 @@
-//! Reads the keys of the profile that `AWS_PROFILE` names from Amazon's shared files, which `object_store` does not read.
+//! Reads the keys of the profile that `AWS_PROFILE` names from Amazon's shared files, which
+//! `object_store` does not read.
 //!
-//! Without that variable no file is read, so that a forgotten file cannot replace the role of an instance.
+//! Without that variable no file is read, so that a forgotten file cannot replace the role of an
+//! instance.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -33,7 +33,8 @@ impl Cloud {
         }
     }
 
-    /// Writes, reads, lists and deletes an object. A store may refuse the deletion, because a retention policy protects new objects.
+    /// Writes, reads, lists and deletes an object. A store may refuse the deletion, because a
+    /// retention policy protects new objects.
     pub async fn probe(&self) -> Result<()> {
         let mut attempts = Attempts::default();
         let mut names = Vec::new();
@@ -49,7 +50,8 @@ impl Cloud {
         Ok(())
     }
 
-    /// Whether the store gave the last upload a version, in which case a deletion only hides an object.
+    /// Whether the store gave the last upload a version, in which case a deletion only hides an
+    /// object.
     pub fn is_versioned(&self) -> bool {
         self.uploads.are_versioned.get()
     }
@@ -143,7 +145,8 @@ impl Cloud {
         tidy(self, vec![OWNER.to_owned()]).await
     }
 
-    /// Fails unless this node sees the mark. Otherwise it would upload records to a place where no other node finds them.
+    /// Fails unless this node sees the mark. Otherwise it would upload records to a place where no
+    /// other node finds them.
     pub async fn check_mark(&self) -> Result<()> {
         let mut attempts = Attempts::default();
         loop {

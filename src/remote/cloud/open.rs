@@ -179,7 +179,8 @@ fn amazon(bucket: &str, config: &RemoteConfig, profile: Option<Profile>) -> Buil
     }
     builder = builder.with_http_connector(Connector::new(config, bundle));
     let mut once = builder.clone().with_retry(retries(0));
-    // Uploads are read back and compared, so hashing them for the signature would only cost time on both sides.
+    // Uploads are read back and compared, so hashing them for the signature would only cost time on
+    // both sides.
     if std::env::var_os("AWS_UNSIGNED_PAYLOAD").is_none() {
         once = once.with_unsigned_payload(true);
     }
@@ -230,7 +231,8 @@ fn google(bucket: &str, config: &RemoteConfig) -> Built<Clients> {
         &[],
     )?;
     let builder = match keys(config) {
-        // The credentials in the environment would conflict with the key, so only the client's options are taken from there.
+        // The credentials in the environment would conflict with the key, so only the client's
+        // options are taken from there.
         [_, Some(key)] => std::env::vars_os()
             .filter_map(|(name, value)| {
                 let name = name.to_str()?.strip_prefix("GOOGLE_")?.to_ascii_lowercase();
@@ -262,7 +264,8 @@ fn google(bucket: &str, config: &RemoteConfig) -> Built<Clients> {
                     ..
                 },
             ) => Err(error.into()),
-            // A3: the parsers quote their input, and a variable that should name a file may hold the key itself.
+            // A3: the parsers quote their input, and a variable that should name a file may hold
+            // the key itself.
             Err(error) => Err(match innermost(&error).downcast_ref::<io::Error>() {
                 Some(cause) => {
                     format!("the file with Google's credentials cannot be read: {cause}").into()

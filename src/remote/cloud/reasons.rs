@@ -1,6 +1,7 @@
 //! Interprets the errors of `object_store`, and keeps secrets out of their texts (A3).
 //!
-//! The library's detailed error types are private, so some causes can be told apart only by their texts.
+//! The library's detailed error types are private, so some causes can be told apart only by their
+//! texts.
 
 use std::cmp::Reverse;
 use std::error::Error;
@@ -21,7 +22,8 @@ const SECRET_LENGTH_MIN: usize = 8;
 /// intact when the secret is quoted, encoded or truncated.
 const RUN_LENGTH_MIN: usize = 12;
 
-/// Texts that must not appear in an error, although a store or a parser may repeat them. The longest comes first.
+/// Texts that must not appear in an error, although a store or a parser may repeat them. The
+/// longest comes first.
 pub(super) struct Secrets(Vec<String>);
 
 impl Secrets {
@@ -111,7 +113,8 @@ pub(super) fn reason_of(error: &object_store::Error) -> String {
         .join(": ")
 }
 
-/// Whether the store has refused an upload for the lack of a checksum, as a bucket with Object Lock does.
+/// Whether the store has refused an upload for the lack of a checksum, as a bucket with Object Lock
+/// does.
 pub(super) fn wants_checksum(error: &object_store::Error) -> bool {
     let reason = reason_of(error).to_ascii_lowercase();
     reason.contains("status code: 4") && has_any(&reason, &["content-md5", "checksum"])

@@ -4,7 +4,8 @@ use ottla_metadata::remote::ObjectRef;
 
 use super::*;
 
-/// Segments of 10 offsets and 100 bytes, each written at the second of its end. The offsets 0..40 are uploaded, and 20..70 are local.
+/// Segments of 10 offsets and 100 bytes, each written at the second of its end. The offsets 0..40
+/// are uploaded, and 20..70 are local.
 fn survey(tiering: Tiering) -> Survey {
     let segments: Vec<_> = (3..=7_u32)
         .map(|number| {

@@ -40,7 +40,8 @@ fn text<'a>(xml: &'a str, names: &[&str]) -> Option<Cow<'a, str>> {
     quick_xml::escape::unescape(elements(xml, names)?.first()?.1).ok()
 }
 
-/// Removes the keys that would make `object_store` reject a listing, such as one with a doubled slash. ottla never writes such a key.
+/// Removes the keys that would make `object_store` reject a listing, such as one with a doubled
+/// slash. ottla never writes such a key.
 pub(super) fn without_odd_keys(listing: &str) -> Option<String> {
     let entries = elements(
         listing,

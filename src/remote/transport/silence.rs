@@ -80,9 +80,9 @@ impl Body for PiecewiseBody {
 /// The body to send, and a future that completes when the request has stopped making progress.
 ///
 /// The progress of bytes in the socket's send buffer is not visible here. The timeout is therefore
-/// extended by `inactivity_timeout` times the factor of `stretch` for each MiB that may be buffered, and by
-/// twice the time that the earlier bytes took. If the bytes do not move, the kernel closes the
-/// connection earlier (`TCP_USER_TIMEOUT`).
+/// extended by `inactivity_timeout` times the factor of `stretch` for each MiB that may be
+/// buffered, and by twice the time that the earlier bytes took. If the bytes do not move, the
+/// kernel closes the connection earlier (`TCP_USER_TIMEOUT`).
 pub(super) fn sending(
     body: HttpRequestBody,
     inactivity_timeout: Duration,

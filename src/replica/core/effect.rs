@@ -1,4 +1,5 @@
-//! The inputs and outputs of a partition's state machine: its events, its effects, and the outcomes of requests.
+//! The inputs and outputs of a partition's state machine: its events, its effects, and the outcomes
+//! of requests.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,8 +22,9 @@ pub(crate) struct RequestTicket(pub(crate) u64);
 pub enum Acks {
     /// `acks=0`: the request completes as soon as the batch has been appended or refused.
     None,
-    /// `acks=1`: the request completes when the leader has appended the batch and, with `flush.on.ack`, flushed it. During a planned
-    /// change of leader, it may also wait for the followers.
+    /// `acks=1`: the request completes when the leader has appended the batch and, with
+    /// `flush.on.ack`, flushed it. During a planned change of leader, it may also wait for the
+    /// followers.
     Leader,
     /// `acks=all`: the request completes when every member of the ISR has the batch.
     All,
@@ -35,7 +37,8 @@ pub(crate) struct LeaderMetadata {
     pub(crate) partition_epoch: PartitionEpoch,
     /// All brokers that have a replica, including this one.
     pub(crate) replicas: BTreeSet<BrokerId>,
-    /// The number of replicas, excluding those that a reassignment is still adding. This number caps `min.insync.replicas`.
+    /// The number of replicas, excluding those that a reassignment is still adding. This number
+    /// caps `min.insync.replicas`.
     pub(crate) settled_count: usize,
     /// The committed in-sync set.
     pub(crate) isr: BTreeSet<BrokerId>,
@@ -44,7 +47,8 @@ pub(crate) struct LeaderMetadata {
 }
 
 impl LeaderMetadata {
-    /// Builds the ISR proposal with which the leader `me` agrees to hand its leadership over: the current ISR without `me`.
+    /// Builds the ISR proposal with which the leader `me` agrees to hand its leadership over: the
+    /// current ISR without `me`.
     pub(crate) fn isr_proposal_without_leader(&self, me: BrokerId) -> Effect {
         let others = self.isr.iter().filter(|id| **id != me);
         Effect::ProposeIsr {
@@ -61,23 +65,26 @@ pub(crate) struct FollowerMetadata {
     pub(crate) leader: Option<BrokerId>,
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) partition_epoch: PartitionEpoch,
-    /// The leader epoch of the last unclean election that an operator or the topic's setting authorized.
+    /// The leader epoch of the last unclean election that an operator or the topic's setting
+    /// authorized.
     pub(crate) unclean_epoch: Option<LeaderEpoch>,
     /// Whether the leader was elected from outside the ISR and the ELR, and may lack records.
     pub(crate) is_recovering: bool,
-    /// Whether the controller has marked this replica as damaged, and another replica is the leader. If so, this replica cannot be elected.
+    /// Whether the controller has marked this replica as damaged, and another replica is the
+    /// leader. If so, this replica cannot be elected.
     pub(crate) is_replaced: bool,
 }
 
-/// A follower's fetch request, as the leader sees it. By fetching at `offset`, the follower acknowledges the records below `offset`.
+/// A follower's fetch request, as the leader sees it. By fetching at `offset`, the follower
+/// acknowledges the records below `offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
     /// The broker that fetches.
     pub follower: BrokerId,
     /// The follower's broker epoch, or `None` if the fetch did not include it.
     pub broker_epoch: Option<BrokerEpoch>,
-    /// Whether the metadata allow the follower in the ISR. The follower's broker must be registered with `broker_epoch`, and be neither
-    /// fenced nor shutting down.
+    /// Whether the metadata allow the follower in the ISR. The follower's broker must be registered
+    /// with `broker_epoch`, and be neither fenced nor shutting down.
     pub is_eligible: bool,
     /// The version of the metadata from which `is_eligible` was computed.
     pub judged_by: ImageVersion,
@@ -85,12 +92,13 @@ pub struct FollowerFetch {
     pub leader_epoch: LeaderEpoch,
     /// The fetch offset. The follower acknowledges the records below it.
     pub offset: Offset,
-    /// The follower's log start offset. It tells the leader whether a pending `DeleteRecords` has taken effect on the follower.
+    /// The follower's log start offset. It tells the leader whether a pending `DeleteRecords` has
+    /// taken effect on the follower.
     pub log_start: Offset,
     /// The leader's log end offset when it handled this fetch.
     pub leader_end: Offset,
-    /// With pipelined fetches, the end offset of the records already sent to the follower. They may still be in flight: only `offset`
-    /// shows which records the follower has received.
+    /// With pipelined fetches, the end offset of the records already sent to the follower. They may
+    /// still be in flight: only `offset` shows which records the follower has received.
     pub sent_end: Option<Offset>,
 }
 
@@ -106,17 +114,19 @@ pub struct LeaderState {
 /// The topic and broker settings that a partition's state machine uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
-    /// `min.insync.replicas`. The effective minimum is this value or the replica count, whichever is lower. The high watermark does not
-    /// advance while the ISR is below the effective minimum.
+    /// `min.insync.replicas`. The effective minimum is this value or the replica count, whichever
+    /// is lower. The high watermark does not advance while the ISR is below the effective minimum.
     pub(crate) min_insync_replicas: MinInsyncReplicas,
-    /// `flush.on.ack`. If set, only the records that this replica has flushed count towards acknowledgements.
+    /// `flush.on.ack`. If set, only the records that this replica has flushed count towards
+    /// acknowledgements.
     pub(crate) flush_on_ack: bool,
     /// `replica.lag.time.max.ms`: a follower that has not caught up for this long is out of sync.
     pub(crate) lag_max: Duration,
     pub(crate) policy: LogPolicy,
 }
 
-/// The start and end of a partition's log, and how far they are flushed. The driver reports their changes to the state machine.
+/// The start and end of a partition's log, and how far they are flushed. The driver reports their
+/// changes to the state machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogBounds {
     pub(crate) start: Offset,
@@ -124,7 +134,8 @@ pub(crate) struct LogBounds {
     pub(crate) end: Offset,
     /// All records below this offset are on stable storage.
     pub(crate) flushed_end: Offset,
-    /// No record below this offset returns after a power failure. It advances only with `flush.on.ack`.
+    /// No record below this offset returns after a power failure. It advances only with
+    /// `flush.on.ack`.
     pub(crate) flushed_start: Offset,
 }
 
@@ -145,7 +156,8 @@ pub(crate) enum Event {
     },
     /// A follower has asked this leader for records.
     FollowerFetch(FollowerFetch),
-    /// As of this metadata version, the follower is not allowed in the ISR. Only a later fetch can make it eligible again.
+    /// As of this metadata version, the follower is not allowed in the ISR. Only a later fetch can
+    /// make it eligible again.
     FollowerGone(BrokerId, ImageVersion),
     /// It is time to look for followers that lag.
     CheckIsr,
@@ -154,32 +166,37 @@ pub(crate) enum Event {
         partition_epoch: PartitionEpoch,
         answer: IsrAnswer,
     },
-    /// This follower has received a fetch response. The driver has already tried to append its records, and `bounds` shows the result.
+    /// This follower has received a fetch response. The driver has already tried to append its
+    /// records, and `bounds` shows the result.
     Replicated {
         leader_epoch: LeaderEpoch,
         state: LeaderState,
         bounds: LogBounds,
     },
-    /// The leader reports that this follower's log has diverged. In the leader's log, `epoch` ends at the offset `end`. `own` is the
-    /// follower's largest epoch that does not exceed `epoch`, together with its end offset in the follower's log.
+    /// The leader reports that this follower's log has diverged. In the leader's log, `epoch` ends
+    /// at the offset `end`. `own` is the follower's largest epoch that does not exceed `epoch`,
+    /// together with its end offset in the follower's log.
     Diverged {
         leader_epoch: LeaderEpoch,
         epoch: LeaderEpoch,
         end: Offset,
         own: Option<(LeaderEpoch, Offset)>,
     },
-    /// This follower's fetch offset is outside the leader's log, which spans `start..end`. The event is also used to skip records that are
-    /// in tiered storage: both `start` and `end` are then the offset at which to continue.
+    /// This follower's fetch offset is outside the leader's log, which spans `start..end`. The
+    /// event is also used to skip records that are in tiered storage: both `start` and `end` are
+    /// then the offset at which to continue.
     OutOfRange {
         leader_epoch: LeaderEpoch,
         start: Offset,
         end: Offset,
     },
-    /// The log was emptied and restarted, or the leader of a mirrored topic has truncated its own log. Holds the log's new bounds.
+    /// The log was emptied and restarted, or the leader of a mirrored topic has truncated its own
+    /// log. Holds the log's new bounds.
     Restarted(LogBounds),
     /// The topic's or the broker's settings changed.
     Configure(Settings),
-    /// The state of the remote log according to the metadata. This event precedes the `Lead` event for the same metadata.
+    /// The state of the remote log according to the metadata. This event precedes the `Lead` event
+    /// for the same metadata.
     RemoteLog(RemoteLogRestrictions),
     /// A client's batches wait to be appended.
     Produce {
@@ -188,7 +205,8 @@ pub(crate) enum Event {
         acks: Acks,
         deadline: MonoMillis,
     },
-    /// The batches of the request `ticket` are in the log. `end` is the offset after their last record.
+    /// The batches of the request `ticket` are in the log. `end` is the offset after their last
+    /// record.
     Appended {
         ticket: RequestTicket,
         acks: Acks,
@@ -211,7 +229,8 @@ pub(crate) enum Event {
     Offline,
     /// The replica stops permanently. All further requests get the given refusal.
     Stop(Refusal),
-    /// The replica stops, for example because the node is shutting down. Further requests get `Refusal::NotLeader`.
+    /// The replica stops, for example because the node is shutting down. Further requests get
+    /// `Refusal::NotLeader`.
     Resign,
 }
 
@@ -253,7 +272,8 @@ pub enum Refusal {
 /// An action for the driver, which carries out the effects in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Append the batches of the request `ticket`, stamped with `leader_epoch`. Consecutive appends share one write.
+    /// Append the batches of the request `ticket`, stamped with `leader_epoch`. Consecutive appends
+    /// share one write.
     Append {
         ticket: RequestTicket,
         acks: Acks,
@@ -262,7 +282,8 @@ pub(crate) enum Effect {
     },
     /// Record the start of the epoch in the log, even if nothing is ever appended in that epoch.
     StartEpoch(LeaderEpoch),
-    /// Remove these records from the log, if the removal passes the safety checks in `decide_removal`.
+    /// Remove these records from the log, if the removal passes the safety checks in
+    /// `decide_removal`.
     Remove(Removal),
     /// Ask the controller to change the ISR.
     ProposeIsr {

@@ -1,11 +1,14 @@
-//! Decides with which batch a producer may start in a log that does not know it. Pure: the caller passes the time.
+//! Decides with which batch a producer may start in a log that does not know it. Pure: the caller
+//! passes the time.
 //!
-//! A first sequence above 0 has two causes, which the log cannot tell apart. The log may have forgotten the producer. Or the batch has
-//! overtaken an earlier one that failed, perhaps on another broker. Appending it would then lose the earlier batch: its retry is out of
-//! order, and librdkafka even reports it as delivered without a retry.
+//! A first sequence above 0 has two causes, which the log cannot tell apart. The log may have
+//! forgotten the producer. Or the batch has overtaken an earlier one that failed, perhaps on
+//! another broker. Appending it would then lose the earlier batch: its retry is out of order, and
+//! librdkafka even reports it as delivered without a retry.
 //!
-//! Clients retry their oldest batch first. So the leader refuses such a batch once, and accepts its retry if no earlier batch has arrived.
-//! It does so only for a while after a failure, and only for clients that retry safely (decision 0058).
+//! Clients retry their oldest batch first. So the leader refuses such a batch once, and accepts its
+//! retry if no earlier batch has arrived. It does so only for a while after a failure, and only for
+//! clients that retry safely (decision 0058).
 
 use std::time::Duration;
 
@@ -13,7 +16,8 @@ use ottla_storage::producer_state::ProducerAppend;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
 
-/// A client can write to the old leader until it refreshes its metadata, which it does every five minutes by default.
+/// A client can write to the old leader until it refreshes its metadata, which it does every five
+/// minutes by default.
 const CHECK_AFTER_FAILURE: Duration = Duration::from_mins(10);
 /// A later retry counts as a first attempt again.
 const RETRY_WAIT_MAX: Duration = Duration::from_mins(1);
@@ -38,22 +42,24 @@ struct RefusedBatch {
 }
 
 impl FirstBatchCheck {
-    /// Call this when any producer's batch may have failed, as after a change of the leader or the ISR. The batch that was overtaken may
-    /// have failed again, so the awaited retries prove nothing any more.
+    /// Call this when any producer's batch may have failed, as after a change of the leader or the
+    /// ISR. The batch that was overtaken may have failed again, so the awaited retries prove
+    /// nothing any more.
     pub(crate) fn on_failure(&mut self, now: MonoMillis) {
         self.last_failure = Some(now);
         self.refused = Vec::new();
     }
 
-    /// Like [`Self::on_failure`], but keeps the retries that cannot overtake `failed`. A producer whose later batches fail because of
-    /// the refusal would otherwise be refused forever.
+    /// Like [`Self::on_failure`], but keeps the retries that cannot overtake `failed`. A producer
+    /// whose later batches fail because of the refusal would otherwise be refused forever.
     pub(crate) fn on_failed_batch(&mut self, now: MonoMillis, failed: &ProducerAppend) {
         self.last_failure = Some(now);
         self.refused
             .retain(|it| it.id != failed.id || !precedes(failed.first_sequence, it.sequence));
     }
 
-    /// Whether this batch of an unknown producer may be appended. If not, the client must get a retriable error.
+    /// Whether this batch of an unknown producer may be appended. If not, the client must get a
+    /// retriable error.
     pub(crate) fn admit(&mut self, now: MonoMillis, batch: &ProducerAppend) -> bool {
         let sequence = batch.first_sequence;
         if sequence == Sequence::ZERO {
@@ -92,7 +98,8 @@ impl FirstBatchCheck {
     }
 }
 
-/// Sequence numbers wrap from `i32::MAX` to 0, so the shorter distance decides. A number precedes itself.
+/// Sequence numbers wrap from `i32::MAX` to 0, so the shorter distance decides. A number precedes
+/// itself.
 fn precedes(first: Sequence, second: Sequence) -> bool {
     let distance = second.get().wrapping_sub(first.get()) & i32::MAX;
     distance < i32::MAX / 2

@@ -1,10 +1,11 @@
 //! The follower's role: decides how a replica reacts to its leader's fetch responses.
 //!
-//! - Invariant R6: a follower truncates its log where its leader epochs diverge from the leader's, never at the high watermark (KIP-101,
-//!   KIP-279).
-//! - A follower ignores responses from another leader epoch. It also ignores the high watermark in a response that reports a
-//!   divergence (KAFKA-14704).
-//! - Invariant R1: a follower adopts the leader's high watermark, clamped to its own log. The follower's high watermark may decrease.
+//! - Invariant R6: a follower truncates its log where its leader epochs diverge from the leader's,
+//!   never at the high watermark (KIP-101, KIP-279).
+//! - A follower ignores responses from another leader epoch. It also ignores the high watermark in
+//!   a response that reports a divergence (KAFKA-14704).
+//! - Invariant R1: a follower adopts the leader's high watermark, clamped to its own log. The
+//!   follower's high watermark may decrease.
 
 use ottla_storage::ids::{LeaderEpoch, Offset};
 
@@ -40,7 +41,8 @@ impl Follower {
         self.high_watermark
     }
 
-    /// Applies a metadata update within the current leader epoch. An update with an older partition epoch is ignored.
+    /// Applies a metadata update within the current leader epoch. An update with an older partition
+    /// epoch is ignored.
     pub(crate) fn update_metadata(&mut self, following: FollowerMetadata) {
         debug_assert_eq!(following.leader_epoch, self.following.leader_epoch);
         if following.partition_epoch >= self.following.partition_epoch {
@@ -57,7 +59,8 @@ impl Follower {
         self.high_watermark = HighWatermark::clamped_to_log(high_watermark, &self.bounds).offset();
     }
 
-    /// Takes the leader's high watermark and log start from a fetch response whose records the driver has already appended.
+    /// Takes the leader's high watermark and log start from a fetch response whose records the
+    /// driver has already appended.
     pub(crate) fn on_replicated(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -75,11 +78,13 @@ impl Follower {
         }
     }
 
-    /// Whether this follower must discard its log before it accepts records from a leader whose log starts at `leader_start`.
+    /// Whether this follower must discard its log before it accepts records from a leader whose log
+    /// starts at `leader_start`.
     ///
-    /// It must if its log ends exactly at `leader_start`, with uncommitted records from an older leader epoch. Those records cannot be
-    /// checked for divergence, because the leader has deleted its epochs for those offsets. Advancing the log start past the records is
-    /// not enough: their producer state would remain, and a crash could bring them back.
+    /// It must if its log ends exactly at `leader_start`, with uncommitted records from an older
+    /// leader epoch. Those records cannot be checked for divergence, because the leader has deleted
+    /// its epochs for those offsets. Advancing the log start past the records is not enough: their
+    /// producer state would remain, and a crash could bring them back.
     pub(crate) fn must_discard_log(
         &self,
         leader_start: Offset,
@@ -90,8 +95,9 @@ impl Follower {
             && last_epoch < Some(self.following.leader_epoch)
     }
 
-    /// Requests a truncation after the leader has reported that the two logs diverge. In the leader's log, `epoch` ends at the offset
-    /// `end`. `own` is the follower's highest epoch that does not exceed `epoch`, and the offset at which it ends in the follower's log.
+    /// Requests a truncation after the leader has reported that the two logs diverge. In the
+    /// leader's log, `epoch` ends at the offset `end`. `own` is the follower's highest epoch that
+    /// does not exceed `epoch`, and the offset at which it ends in the follower's log.
     pub(crate) fn on_diverged(
         &self,
         leader_epoch: LeaderEpoch,
@@ -105,8 +111,9 @@ impl Follower {
         }
         let to = match own {
             Some((own_epoch, own_end)) if own_epoch == epoch => own_end.min(end),
-            // The leader reported where `epoch` ends, but the follower's log has no such epoch. Truncate at the end of the follower's
-            // last epoch before it. On the next fetch, the leader checks whether the logs agree on that earlier epoch.
+            // The leader reported where `epoch` ends, but the follower's log has no such epoch.
+            // Truncate at the end of the follower's last epoch before it. On the next fetch, the
+            // leader checks whether the logs agree on that earlier epoch.
             Some((_, own_end)) => own_end,
             None => end,
         };
@@ -132,7 +139,8 @@ impl Follower {
         }
     }
 
-    /// Resets the high watermark to the new log start after the whole log was discarded (KAFKA-9491).
+    /// Resets the high watermark to the new log start after the whole log was discarded
+    /// (KAFKA-9491).
     pub(crate) fn on_log_reset(&mut self, bounds: LogBounds) {
         self.bounds = bounds;
         self.high_watermark = bounds.start;

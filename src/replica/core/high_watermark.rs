@@ -12,8 +12,9 @@ use super::effect::LogBounds;
 pub(crate) struct HighWatermark(Offset);
 
 impl HighWatermark {
-    /// Creates a high watermark from the offset `known`, clamped to the log's start and end. That offset can lie outside the log if it
-    /// was stored before a crash, or if a follower got it from its leader.
+    /// Creates a high watermark from the offset `known`, clamped to the log's start and end. That
+    /// offset can lie outside the log if it was stored before a crash, or if a follower got it from
+    /// its leader.
     pub(crate) fn clamped_to_log(known: Offset, bounds: &LogBounds) -> Self {
         Self(known.clamp(bounds.start, bounds.end.max(bounds.start)))
     }
@@ -22,9 +23,11 @@ impl HighWatermark {
         self.0
     }
 
-    /// Raises the high watermark to the minimum of the leader's `own_end` and the followers' end offsets. Returns whether it has risen.
+    /// Raises the high watermark to the minimum of the leader's `own_end` and the followers' end
+    /// offsets. Returns whether it has risen.
     ///
-    /// This does not assert that a follower's offset is at most `own_end`, because that offset is untrusted input from the network.
+    /// This does not assert that a follower's offset is at most `own_end`, because that offset is
+    /// untrusted input from the network.
     pub(crate) fn advance(
         &mut self,
         own_end: Offset,
@@ -47,7 +50,8 @@ mod tests {
     }
 
     proptest! {
-        /// Invariants R2 and R4: the high watermark never decreases, and it advances only to an offset that every replica has reached.
+        /// Invariants R2 and R4: the high watermark never decreases, and it advances only to an
+        /// offset that every replica has reached.
         #[test]
         fn the_high_watermark_is_monotone_and_bounded_by_every_replica(
             now in any_offset(),
@@ -63,7 +67,8 @@ mod tests {
             }
         }
 
-        /// Invariant R1: at the start of an epoch the high watermark is within the log, even if the stored high watermark is not.
+        /// Invariant R1: at the start of an epoch the high watermark is within the log, even if the
+        /// stored high watermark is not.
         #[test]
         fn the_high_watermark_starts_inside_the_log(known in any_offset(), start in any_offset(), length in 0_u64..1000) {
             let end = start.saturating_add(length);

@@ -1,10 +1,13 @@
-//! The leader's view of a partition's ISR: the set that the controller has committed, and at most one proposed change.
+//! The leader's view of a partition's ISR: the set that the controller has committed, and at most
+//! one proposed change.
 //!
 //! - A leader is a member of its own ISR.
-//! - While the committed ISR is smaller than the effective `min.insync.replicas`, no further records are committed (invariant R3).
-//! - While a proposal is unanswered, the controller may or may not have applied it. The high watermark therefore waits for the members of
-//!   both the committed and the proposed ISR (invariant R4). It waits for a joining replica as soon as the leader proposes the change,
-//!   and for a leaving replica until the controller has committed the change.
+//! - While the committed ISR is smaller than the effective `min.insync.replicas`, no further
+//!   records are committed (invariant R3).
+//! - While a proposal is unanswered, the controller may or may not have applied it. The high
+//!   watermark therefore waits for the members of both the committed and the proposed ISR
+//!   (invariant R4). It waits for a joining replica as soon as the leader proposes the change, and
+//!   for a leaving replica until the controller has committed the change.
 
 use std::collections::BTreeSet;
 
@@ -15,13 +18,15 @@ use ottla_metadata::{BrokerId, PartitionEpoch};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Isr {
     committed: BTreeSet<BrokerId>,
-    /// The ISR that the leader has proposed to the controller, and the partition epoch of the proposal. `None` if no change is pending.
+    /// The ISR that the leader has proposed to the controller, and the partition epoch of the
+    /// proposal. `None` if no change is pending.
     pending: Option<(PartitionEpoch, BTreeSet<BrokerId>)>,
     settled_count: usize,
 }
 
 impl Isr {
-    /// `settled_count` is the number of replicas, excluding those that a reassignment is still adding.
+    /// `settled_count` is the number of replicas, excluding those that a reassignment is still
+    /// adding.
     pub(crate) fn new(committed: BTreeSet<BrokerId>, settled_count: usize) -> Self {
         Self {
             committed,
@@ -58,7 +63,8 @@ impl Isr {
         self.pending = Some((at, members));
     }
 
-    /// Drops a proposal that the controller has certainly not applied. Returns the replicas that the proposal would have added.
+    /// Drops a proposal that the controller has certainly not applied. Returns the replicas that
+    /// the proposal would have added.
     pub(crate) fn discard_proposal(&mut self) -> BTreeSet<BrokerId> {
         debug_assert!(self.pending.is_some(), "no proposal is pending");
         let proposed = self.pending.take().map(|(_, members)| members);
@@ -77,8 +83,8 @@ impl Isr {
         self.committed.contains(&replica) || self.pending.as_ref().is_some_and(is_proposed)
     }
 
-    /// Whether the committed ISR satisfies `min.insync.replicas`. The required size never exceeds the number of replicas, not counting
-    /// replicas that a reassignment is still adding.
+    /// Whether the committed ISR satisfies `min.insync.replicas`. The required size never exceeds
+    /// the number of replicas, not counting replicas that a reassignment is still adding.
     pub(crate) fn meets_min_isr(&self, min_insync_replicas: MinInsyncReplicas) -> bool {
         let wanted = min_insync_replicas.of(self.settled_count);
         self.committed.len() >= wanted.min(self.settled_count)
@@ -95,7 +101,8 @@ mod tests {
             .collect()
     }
 
-    /// Invariant R4: the high watermark must wait for the members of both the committed and the proposed ISR.
+    /// Invariant R4: the high watermark must wait for the members of both the committed and the
+    /// proposed ISR.
     #[test]
     fn a_replica_counts_as_in_sync_from_its_proposed_addition_until_its_removal_is_committed() {
         let epoch = PartitionEpoch::ZERO;
@@ -118,7 +125,8 @@ mod tests {
         );
     }
 
-    /// Regression: after a topic grew to three replicas, its leader kept a minimum ISR size of one, while the controller assumed two.
+    /// Regression: after a topic grew to three replicas, its leader kept a minimum ISR size of one,
+    /// while the controller assumed two.
     #[test]
     fn the_minimum_isr_size_follows_the_current_replica_count() {
         for (settled, is_enough) in [(1, true), (2, true), (3, false), (5, false)] {

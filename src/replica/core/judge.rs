@@ -1,10 +1,12 @@
-//! The *judge*, which decides whether a partition's log may be truncated, trimmed at its start or discarded (decision 0042).
+//! The *judge*, which decides whether a partition's log may be truncated, trimmed at its start or
+//! discarded (decision 0042).
 //!
-//! Code that wants to remove records builds a `Removal`, which states the reason and the offsets or epochs that justify it. This module
-//! checks the request against the replica's state, and returns the change to make or a refusal. Only `driver::remove` makes the change.
+//! Code that wants to remove records builds a `Removal`, which states the reason and the offsets or
+//! epochs that justify it. This module checks the request against the replica's state, and returns
+//! the change to make or a refusal. Only `driver::remove` makes the change.
 //!
-//! - A request is refused if it does not fit the log, the replica's role or the topic's policy. It may be outdated, or come from a
-//!   faulty peer.
+//! - A request is refused if it does not fit the log, the replica's role or the topic's policy. It
+//!   may be outdated, or come from a faulty peer.
 //! - No request removes records from a log that breaks an invariant. The replica stops instead.
 
 use std::ops::Range;
@@ -18,48 +20,58 @@ use super::policy::{AllowedWriters, Floor, LogPolicy};
 /// A request to remove some of a log's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Removal {
-    /// This follower must truncate to the given offset, where the leader epochs show that its log diverges from the leader's (R6).
+    /// This follower must truncate to the given offset, where the leader epochs show that its log
+    /// diverges from the leader's (R6).
     Diverged(Offset),
-    /// The leader's log ends at the given offset, so this follower must truncate the records that it has beyond that point.
+    /// The leader's log ends at the given offset, so this follower must truncate the records that
+    /// it has beyond that point.
     LeaderEnds(Offset),
-    /// The follower must discard its log and continue at this offset, because it cannot fetch earlier records from the leader.
+    /// The follower must discard its log and continue at this offset, because it cannot fetch
+    /// earlier records from the leader.
     BehindLeader(Offset),
     /// The leader has deleted the records below the offset.
     LeaderDeleted(Offset),
     /// The periodic check of the topic's limits for age and size.
     Retention,
-    /// The leader advances its log start to this offset, where a follower's log already starts. All records below it have expired under
-    /// the leader's own retention settings.
+    /// The leader advances its log start to this offset, where a follower's log already starts. All
+    /// records below it have expired under the leader's own retention settings.
     Expired(Offset),
     /// A client asks to delete the records below the offset.
     DeleteRecords(Offset),
-    /// A mirror's source cluster has deleted the records below the offset. The epoch is the local leader epoch in which the mirror writes.
+    /// A mirror's source cluster has deleted the records below the offset. The epoch is the local
+    /// leader epoch in which the mirror writes.
     SourceDeleted(LeaderEpoch, Offset),
-    /// The direction of a mirror was reversed, and the new source cluster lacks the records from the given offset on. The removal is
-    /// allowed only if the given leader epoch is still the current one.
+    /// The direction of a mirror was reversed, and the new source cluster lacks the records from
+    /// the given offset on. The removal is allowed only if the given leader epoch is still the
+    /// current one.
     Reversal(LeaderEpoch, Offset),
-    /// Local retention has expired the records before the offset `below`. They may be deleted only if they are already in tiered storage.
-    /// `recorded` is the end offset of the remote log for that check. If it is `None`, the end is taken from `ReplicaFacts::floor`.
+    /// Local retention has expired the records before the offset `below`. They may be deleted only
+    /// if they are already in tiered storage. `recorded` is the end offset of the remote log for
+    /// that check. If it is `None`, the end is taken from `ReplicaFacts::floor`.
     Uploaded {
         leader_epoch: LeaderEpoch,
         below: Offset,
         recorded: Option<Offset>,
     },
-    /// The replica is about to lead a tiered partition. If its local log ends before the remote log's end or diverges from the remote log,
-    /// it must restart at the remote log's end.
+    /// The replica is about to lead a tiered partition. If its local log ends before the remote
+    /// log's end or diverges from the remote log, it must restart at the remote log's end.
     ///
-    /// `at_floor` is the leader epoch of the local record just before the remote log's end. `at_end` is that of the last local record.
+    /// `at_floor` is the leader epoch of the local record just before the remote log's end.
+    /// `at_end` is that of the last local record.
     MissesRemoteLog {
         at_floor: Option<LeaderEpoch>,
         at_end: Option<LeaderEpoch>,
     },
-    /// Damage has destroyed this range of offsets at the end of the log. The log is truncated so that replication fetches the range again.
+    /// Damage has destroyed this range of offsets at the end of the log. The log is truncated so
+    /// that replication fetches the range again.
     DamagedEnd(Range<Offset>),
-    /// Advance the log start into or past `hole`, a range of offsets that this log has lost to damage. The replica that was asked for a
-    /// copy of them has already deleted its records below `start`.
+    /// Advance the log start into or past `hole`, a range of offsets that this log has lost to
+    /// damage. The replica that was asked for a copy of them has already deleted its records below
+    /// `start`.
     DonorDeleted { hole: Range<Offset>, start: Offset },
-    /// An operator accepts the loss of the offset ranges in `confirmed`. They must equal `holes`, the ranges that the log actually lacks.
-    /// `holes` is `None` as long as a damaged segment is still waiting to be salvaged.
+    /// An operator accepts the loss of the offset ranges in `confirmed`. They must equal `holes`,
+    /// the ranges that the log actually lacks. `holes` is `None` as long as a damaged segment is
+    /// still waiting to be salvaged.
     GivenUp {
         confirmed: Box<[Range<Offset>]>,
         holes: Option<Box<[Range<Offset>]>>,
@@ -111,7 +123,8 @@ pub(crate) enum RemovalAction {
     AdvanceStart(Offset),
     /// Removes the committed segments that have exceeded the retention limits.
     Expire,
-    /// Fills the ranges that were lost to damage with empty batches, so that readers can continue past them.
+    /// Fills the ranges that were lost to damage with empty batches, so that readers can continue
+    /// past them.
     SkipHoles,
 }
 
@@ -119,7 +132,8 @@ pub(crate) enum RemovalAction {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RemovalRefusal {
     Unfounded,
-    /// Invariant R9: the leader lacks committed records from the offset on, and no unclean election has authorized their loss.
+    /// Invariant R9: the leader lacks committed records from the offset on, and no unclean election
+    /// has authorized their loss.
     Conflict(Offset),
     Broken(InvariantViolation),
 }
@@ -144,13 +158,15 @@ pub(crate) enum InvariantViolation {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplicaFacts {
     pub(crate) role_state: RoleState,
-    /// The leader epoch of a pending role change, which takes effect as soon as the replica's log is ready.
+    /// The leader epoch of a pending role change, which takes effect as soon as the replica's log
+    /// is ready.
     pub(crate) next_epoch: Option<LeaderEpoch>,
     pub(crate) policy: LogPolicy,
     pub(crate) floor: Option<Floor>,
     pub(crate) bounds: LogBounds,
     pub(crate) last_epoch: Option<LeaderEpoch>,
-    /// Whether unclean elections are recorded in the metadata. At older feature levels they are not, so a follower has to trust its leader.
+    /// Whether unclean elections are recorded in the metadata. At older feature levels they are
+    /// not, so a follower has to trust its leader.
     pub(crate) knows_unclean_elections: bool,
     /// The setting `flush.on.ack`: whether a replica flushes records before acknowledging them.
     pub(crate) flushes_on_ack: bool,
@@ -180,7 +196,8 @@ impl ReplicaFacts {
         }
     }
 
-    /// Returns the change to the log that carries out `removal`, or the reason why the removal is not allowed.
+    /// Returns the change to the log that carries out `removal`, or the reason why the removal is
+    /// not allowed.
     pub(crate) fn decide_removal(
         &self,
         removal: &Removal,
@@ -206,8 +223,9 @@ impl ReplicaFacts {
                 .then_some(RemovalAction::Restart(start, RemovedDataHandling::Deleted)),
             (&Removal::LeaderDeleted(start), Follows { .. })
             | (&Removal::Expired(start), Leads(_)) => Some(advance(start)),
-            // A follower does not apply retention itself (invariant R12), so it gets a no-op: its log start stays where it is.
-            // The next arm also matches a closed log. That is safe, because only the leader requests retention for a closed log.
+            // A follower does not apply retention itself (invariant R12), so it gets a no-op: its
+            // log start stays where it is. The next arm also matches a closed log. That is safe,
+            // because only the leader requests retention for a closed log.
             (Removal::Retention, Follows { .. }) => {
                 Some(RemovalAction::AdvanceStart(self.bounds.start))
             }
@@ -228,7 +246,8 @@ impl ReplicaFacts {
             (&Removal::Reversal(requested_epoch, from), Leads(_))
                 if is_mirrored_in(requested_epoch) =>
             {
-                // Truncate only if no record from `from` on is in tiered storage: uploaded records are never replaced (invariant T4).
+                // Truncate only if no record from `from` on is in tiered storage: uploaded records
+                // are never replaced (invariant T4).
                 let is_local = self.floor.is_none_or(|floor| floor.end <= from);
                 is_local.then_some(RemovalAction::Truncate(from, RemovedDataHandling::SetAside))
             }
@@ -240,7 +259,8 @@ impl ReplicaFacts {
                 },
                 Leads(_),
             ) => {
-                // Invariant T1: local records may be deleted only below the recorded end of the remote log.
+                // Invariant T1: local records may be deleted only below the recorded end of the
+                // remote log.
                 let is_uploaded = Some(below) <= recorded.or_else(|| Some(self.floor?.end));
                 (self.policy.is_tiered && epoch == Some(leader_epoch) && is_uploaded)
                     .then_some(advance(below))
@@ -252,8 +272,9 @@ impl ReplicaFacts {
                 missed.map(|floor| RemovalAction::Restart(floor.end, RemovedDataHandling::SetAside))
             }
             (Removal::DamagedEnd(hole), Follows { following, .. }) => {
-                // Truncate the damaged end only if this replica cannot be elected (`is_replaced`). Otherwise it could become the leader
-                // and assign the truncated offsets to new records.
+                // Truncate the damaged end only if this replica cannot be elected (`is_replaced`).
+                // Otherwise it could become the leader and assign the truncated offsets to new
+                // records.
                 (following.is_replaced && hole.end == end).then_some(RemovalAction::Truncate(
                     hole.start,
                     RemovedDataHandling::Deleted,
@@ -270,10 +291,12 @@ impl ReplicaFacts {
         action.ok_or(RemovalRefusal::Unfounded)
     }
 
-    /// Decides whether a follower may truncate its log at `to`, and whether the removed records are deleted or saved in renamed files.
+    /// Decides whether a follower may truncate its log at `to`, and whether the removed records are
+    /// deleted or saved in renamed files.
     ///
-    /// Invariant R9: a follower removes committed records only after an unclean election that an operator or the topic's setting
-    /// authorized. At feature levels that do not record such elections, it trusts its leader.
+    /// Invariant R9: a follower removes committed records only after an unclean election that an
+    /// operator or the topic's setting authorized. At feature levels that do not record such
+    /// elections, it trusts its leader.
     fn decide_truncation(
         &self,
         to: Offset,
@@ -284,10 +307,12 @@ impl ReplicaFacts {
         debug_assert_eq!(self.check_invariants(), Ok(()));
         let is_overruled = self.last_epoch < following.unclean_epoch;
         let is_committed = to.max(self.bounds.start) < committed;
-        // Records above the high watermark are saved too if they may have been acknowledged, because the high watermark can be stale after
-        // a power cut. With `flush.on.ack`, the controller can elect a leader without comparing the logs, so that leader may lack such
-        // records. Such an election comes after an epoch without a leader. The follower therefore suspects one if the leader's epoch is
-        // more than one ahead of the last epoch in its own log.
+        // Records above the high watermark are saved too if they may have been acknowledged,
+        // because the high watermark can be stale after a power cut. With `flush.on.ack`, the
+        // controller can elect a leader without comparing the logs, so that leader may lack such
+        // records. Such an election comes after an epoch without a leader. The follower therefore
+        // suspects one if the leader's epoch is more than one ahead of the last epoch in its own
+        // log.
         let has_missed_epoch = self
             .last_epoch
             .is_some_and(|last| last.get() < following.leader_epoch.get() - 1);
@@ -306,7 +331,8 @@ impl ReplicaFacts {
 /// A request to take a whole log out of its directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WholeLogRemoval {
-    /// The topic was deleted. With `is_kept`, its logs stay on disk so that the topic can be restored.
+    /// The topic was deleted. With `is_kept`, its logs stay on disk so that the topic can be
+    /// restored.
     TopicDeleted { is_kept: bool },
     /// According to the metadata, the topic was purged.
     Purged,
@@ -314,18 +340,20 @@ pub(crate) enum WholeLogRemoval {
     Reassigned,
     /// The metadata do not assign this replica to this broker, and do not record a reason.
     Stray,
-    /// The metadata assign the replica to another directory, which also has a copy of this log. `is_twin` means that both copies were
-    /// closed cleanly and have the same bounds.
+    /// The metadata assign the replica to another directory, which also has a copy of this log.
+    /// `is_twin` means that both copies were closed cleanly and have the same bounds.
     Superseded { is_twin: bool },
-    /// The replica has moved to another data directory. `has_copy` is true if the new directory has the log on record. Only then is the
-    /// old log deleted.
+    /// The replica has moved to another data directory. `has_copy` is true if the new directory has
+    /// the log on record. Only then is the old log deleted.
     Moved { has_copy: bool },
 }
 
 impl WholeLogRemoval {
-    /// Returns whether to delete the log or only rename it, with a reason to show the operator. `None` means that the log stays in place.
+    /// Returns whether to delete the log or only rename it, with a reason to show the operator.
+    /// `None` means that the log stays in place.
     ///
-    /// Invariant S11: a log's absence from the metadata is never enough to delete it, because the metadata may be wrong.
+    /// Invariant S11: a log's absence from the metadata is never enough to delete it, because the
+    /// metadata may be wrong.
     pub(crate) fn decide_handling(self) -> Option<(RemovedDataHandling, &'static str)> {
         Some(match self {
             Self::TopicDeleted { is_kept: true } | Self::Moved { has_copy: false } => return None,

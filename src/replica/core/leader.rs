@@ -1,15 +1,20 @@
 //! The leader's role during one leader epoch.
 //!
-//! The leader tracks its followers' progress, advances the high watermark, and proposes changes to the ISR. It holds each pending request
-//! until the high watermark, the flushed end or the log start reaches that request's offset.
+//! The leader tracks its followers' progress, advances the high watermark, and proposes changes to
+//! the ISR. It holds each pending request until the high watermark, the flushed end or the log
+//! start reaches that request's offset.
 //!
-//! - Each request is answered exactly once: when its offset is reached, at its deadline, or when the epoch ends. Its offset may refer to
-//!   other records in a later epoch, so it outlives the epoch only if a move has ended and the leader stays.
+//! - Each request is answered exactly once: when its offset is reached, at its deadline, or when
+//!   the epoch ends. Its offset may refer to other records in a later epoch, so it outlives the
+//!   epoch only if a move has ended and the leader stays.
 //! - Invariant R3: the high watermark does not advance while the ISR is below its minimum size.
-//! - Invariant R4: the high watermark never passes a replica that is, or may be, in the ISR. See [`Isr`].
-//! - To join the ISR, a follower must have all committed records, and all records from before this epoch. Otherwise it could be elected
-//!   without them. It must also have deleted the records that the leader has deleted, or its election would bring them back.
-//! - Invariant R14: the leader grants a handover only when the followers have every record that it has acknowledged. See [`handover`].
+//! - Invariant R4: the high watermark never passes a replica that is, or may be, in the ISR. See
+//!   [`Isr`].
+//! - To join the ISR, a follower must have all committed records, and all records from before this
+//!   epoch. Otherwise it could be elected without them. It must also have deleted the records that
+//!   the leader has deleted, or its election would bring them back.
+//! - Invariant R14: the leader grants a handover only when the followers have every record that it
+//!   has acknowledged. See [`handover`].
 
 mod handover;
 
@@ -86,15 +91,18 @@ pub(crate) struct Leader {
     epoch: LeaderEpoch,
     partition_epoch: PartitionEpoch,
     isr: Isr,
-    /// The progress of every other replica. Boxing saves memory, because even a small `BTreeMap` allocates room for eleven values.
+    /// The progress of every other replica. Boxing saves memory, because even a small `BTreeMap`
+    /// allocates room for eleven values.
     followers: BTreeMap<BrokerId, Box<FollowerProgress>>,
     epoch_start: Offset,
     bounds: LogBounds,
     high_watermark: HighWatermark,
-    /// Set if the controller, as of `partition_epoch`, asks this leader to hand its leadership over.
+    /// Set if the controller, as of `partition_epoch`, asks this leader to hand its leadership
+    /// over.
     handover: Option<Handover>,
-    /// The end offset of the last `acks=1` write, ignoring those that were treated as `acks=all` during a handover. The followers must
-    /// reach this offset before the leadership is handed over.
+    /// The end offset of the last `acks=1` write, ignoring those that were treated as `acks=all`
+    /// during a handover. The followers must reach this offset before the leadership is handed
+    /// over.
     acks_one_end: Offset,
     awaiting_high_watermark: PendingRequests,
     awaiting_flush: PendingRequests,
@@ -138,8 +146,8 @@ impl Leader {
         }
     }
 
-    /// Returns the leader's state for a later leader epoch, when this broker remains the leader. The caller must refuse the requests
-    /// that are left in `self`.
+    /// Returns the leader's state for a later leader epoch, when this broker remains the leader.
+    /// The caller must refuse the requests that are left in `self`.
     pub(crate) fn for_later_epoch(
         &mut self,
         now: MonoMillis,
@@ -155,8 +163,8 @@ impl Leader {
         let mut next = Self::new(now, self.me, leadership, bounds, high_watermark);
         next.handover = self.handover;
         next.acks_one_end = self.acks_one_end.min(bounds.end);
-        // Keep the followers' progress only if the new epoch directly follows the old epoch. During an epoch that this broker has
-        // missed, a follower may have truncated its log.
+        // Keep the followers' progress only if the new epoch directly follows the old epoch. During
+        // an epoch that this broker has missed, a follower may have truncated its log.
         let is_next = self.epoch.next() == Some(next.epoch);
         for (id, progress) in &mut next.followers {
             if let Some(known) = self.followers.get(id).filter(|_| is_next) {
@@ -164,7 +172,8 @@ impl Leader {
                 **progress = known.for_next_epoch(now, is_in_sync, bounds.end);
             }
         }
-        // The end of a move changes no record. Refusing the appended writes would make producers without idempotence repeat them.
+        // The end of a move changes no record. Refusing the appended writes would make producers
+        // without idempotence repeat them.
         let has_moved = self.isr.settled_count() != next.isr.settled_count()
             || self.followers.keys().ne(next.followers.keys());
         if is_next && has_moved {
@@ -190,13 +199,15 @@ impl Leader {
         self.partition_epoch
     }
 
-    /// Applies metadata from the same leader epoch. A newer partition epoch replaces the ISR and resolves any pending ISR proposal.
-    /// Otherwise the ISR is left unchanged, because the leader already knows an ISR that is at least as recent.
+    /// Applies metadata from the same leader epoch. A newer partition epoch replaces the ISR and
+    /// resolves any pending ISR proposal. Otherwise the ISR is left unchanged, because the leader
+    /// already knows an ISR that is at least as recent.
     pub(crate) fn apply_metadata(&mut self, now: MonoMillis, leadership: LeaderMetadata) {
         debug_assert_eq!(leadership.leader_epoch, self.epoch);
         if leadership.partition_epoch >= self.partition_epoch {
-            // Take this flag even if the partition epoch is not new. The leader may have learned the epoch from the controller's
-            // answer to an ISR proposal, and that answer does not include the flag.
+            // Take this flag even if the partition epoch is not new. The leader may have learned
+            // the epoch from the controller's answer to an ISR proposal, and that answer does not
+            // include the flag.
             self.set_handover(now, leadership.is_handing_over);
         }
         if leadership.partition_epoch <= self.partition_epoch {
@@ -236,17 +247,20 @@ impl Leader {
         self.maybe_expand_isr(fetch.follower, effects);
     }
 
-    /// Whether `fetch` would lower the offsets recorded for its follower, or make that follower ineligible for the ISR. Returns false if
-    /// the follower is unknown. See [`FollowerProgress::would_lower_progress`].
+    /// Whether `fetch` would lower the offsets recorded for its follower, or make that follower
+    /// ineligible for the ISR. Returns false if the follower is unknown. See
+    /// [`FollowerProgress::would_lower_progress`].
     pub(crate) fn would_lower_progress(&self, fetch: &FollowerFetch) -> bool {
         let progress = self.followers.get(&fetch.follower);
         progress.is_some_and(|progress| progress.would_lower_progress(fetch))
     }
 
-    /// Called before the log end grows to `end`. Each ISR member that still has the whole log is marked as caught up as of its last fetch
-    /// request. That request need not have named this partition, because a fetch session omits idle partitions.
+    /// Called before the log end grows to `end`. Each ISR member that still has the whole log is
+    /// marked as caught up as of its last fetch request. That request need not have named this
+    /// partition, because a fetch session omits idle partitions.
     ///
-    /// Followers outside the ISR are not marked, because the high watermark would then wait for them too.
+    /// Followers outside the ISR are not marked, because the high watermark would then wait for
+    /// them too.
     pub(crate) fn mark_followers_caught_up(
         &mut self,
         end: Offset,
@@ -264,7 +278,8 @@ impl Leader {
         }
     }
 
-    /// Whether an ISR member lags, records are uncommitted, or a request is pending. The leader then needs periodic checks for timeouts.
+    /// Whether an ISR member lags, records are uncommitted, or a request is pending. The leader
+    /// then needs periodic checks for timeouts.
     pub(crate) fn needs_isr_checks(&self) -> bool {
         let lags = |id: &BrokerId| {
             let end = self
@@ -283,14 +298,16 @@ impl Leader {
             || self.isr.committed().iter().any(lags)
     }
 
-    /// Whether appended records wait for a disk or a follower. Below the minimum ISR, no commit is expected.
+    /// Whether appended records wait for a disk or a follower. Below the minimum ISR, no commit is
+    /// expected.
     pub(crate) fn has_waiting_writes(&self, settings: Settings) -> bool {
         let can_commit = self.isr.meets_min_isr(settings.min_insync_replicas);
         can_commit && self.high_watermark() < self.bounds.end
     }
 
-    /// Marks a follower as ineligible for the ISR, for example because it was fenced. The high watermark stops waiting for the follower,
-    /// unless the follower is in the committed or the proposed ISR.
+    /// Marks a follower as ineligible for the ISR, for example because it was fenced. The high
+    /// watermark stops waiting for the follower, unless the follower is in the committed or the
+    /// proposed ISR.
     pub(crate) fn mark_follower_ineligible(
         &mut self,
         now: MonoMillis,
@@ -305,7 +322,8 @@ impl Leader {
         }
     }
 
-    /// Proposes adding the follower to the ISR, if it is eligible and has caught up, and no other proposal is pending.
+    /// Proposes adding the follower to the ISR, if it is eligible and has caught up, and no other
+    /// proposal is pending.
     fn maybe_expand_isr(&mut self, follower: BrokerId, effects: &mut Effects) {
         debug_assert_ne!(follower, self.me);
         let Some(progress) = self.followers.get(&follower) else {
@@ -324,7 +342,8 @@ impl Leader {
         }
     }
 
-    /// Proposes removing from the ISR the followers that have lagged for longer than `lag_max`, unless a proposal is already pending.
+    /// Proposes removing from the ISR the followers that have lagged for longer than `lag_max`,
+    /// unless a proposal is already pending.
     pub(crate) fn maybe_shrink_isr(
         &mut self,
         now: MonoMillis,
@@ -363,7 +382,8 @@ impl Leader {
         self.isr.propose(self.partition_epoch, members);
     }
 
-    /// Handles the controller's answer to the ISR proposal that was made at the partition epoch `at`.
+    /// Handles the controller's answer to the ISR proposal that was made at the partition epoch
+    /// `at`.
     pub(crate) fn on_isr_answer(
         &mut self,
         now: MonoMillis,
@@ -393,7 +413,8 @@ impl Leader {
                 self.isr.commit(isr.into_iter().collect());
                 self.advance_high_watermark(now, settings, effects);
             }
-            // The controller may have applied the change, so it stays pending until the metadata show the result.
+            // The controller may have applied the change, so it stays pending until the metadata
+            // show the result.
             IsrAnswer::Ambiguous => {}
             IsrAnswer::NotApplied => {
                 for id in self.isr.discard_proposal() {
@@ -442,8 +463,8 @@ impl Leader {
         });
     }
 
-    /// Answers the request for an appended batch, or makes it wait as `acks` requires. `end` is the batch's end offset, which can be below
-    /// the log's end, for example for a duplicate.
+    /// Answers the request for an appended batch, or makes it wait as `acks` requires. `end` is the
+    /// batch's end offset, which can be below the log's end, for example for a duplicate.
     pub(crate) fn on_appended(
         &mut self,
         now: MonoMillis,
@@ -498,7 +519,8 @@ impl Leader {
         self.complete_requests(settings, effects);
     }
 
-    /// Records the log's new bounds, advances the high watermark, and answers the requests that are now complete.
+    /// Records the log's new bounds, advances the high watermark, and answers the requests that are
+    /// now complete.
     pub(crate) fn on_bounds_changed(
         &mut self,
         now: MonoMillis,
@@ -510,7 +532,8 @@ impl Leader {
         self.advance_high_watermark(now, settings, effects);
     }
 
-    /// Resets the state after a mirror has truncated or discarded the log. Forgets the followers' progress, which refers to the old log.
+    /// Resets the state after a mirror has truncated or discarded the log. Forgets the followers'
+    /// progress, which refers to the old log.
     pub(crate) fn on_log_reset(&mut self, now: MonoMillis, bounds: LogBounds) {
         self.high_watermark = HighWatermark::clamped_to_log(self.high_watermark(), &bounds);
         self.epoch_start = bounds.end;
@@ -522,8 +545,8 @@ impl Leader {
         }
     }
 
-    /// Advances the high watermark as far as the replicas' progress allows, and answers the requests that are now complete. Also grants
-    /// a leadership handover, if it is due.
+    /// Advances the high watermark as far as the replicas' progress allows, and answers the
+    /// requests that are now complete. Also grants a leadership handover, if it is due.
     pub(crate) fn advance_high_watermark(
         &mut self,
         now: MonoMillis,
@@ -534,7 +557,8 @@ impl Leader {
         if self.isr.meets_min_isr(settings.min_insync_replicas) {
             let isr = &self.isr;
             let end = self.bounds.end;
-            // The high watermark also waits for an eligible, caught-up follower outside the ISR, because that follower is about to join.
+            // The high watermark also waits for an eligible, caught-up follower outside the ISR,
+            // because that follower is about to join.
             let counts = |id: &BrokerId, progress: &FollowerProgress| {
                 isr.is_current_or_proposed_member(*id)
                     || (progress.is_isr_eligible()
@@ -558,7 +582,8 @@ impl Leader {
         }
     }
 
-    /// Refuses all pending requests at the end of the leader epoch, because this broker can no longer complete them.
+    /// Refuses all pending requests at the end of the leader epoch, because this broker can no
+    /// longer complete them.
     pub(crate) fn refuse_pending_requests(&mut self, refusal: Refusal, effects: &mut Effects) {
         for waiting in [
             &mut self.awaiting_high_watermark,
@@ -587,8 +612,9 @@ impl Leader {
         );
         self.awaiting_flush
             .complete_requests(own.end, RequestOutcome::Done, effects);
-        // A `DeleteRecords` request completes once the followers have advanced their log start offsets too. It waits for the followers in
-        // the committed or proposed ISR, and for any other follower that is eligible for the ISR and has fetched.
+        // A `DeleteRecords` request completes once the followers have advanced their log start
+        // offsets too. It waits for the followers in the committed or proposed ISR, and for any
+        // other follower that is eligible for the ISR and has fetched.
         let log_start = self
             .followers
             .iter()

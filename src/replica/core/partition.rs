@@ -1,9 +1,10 @@
-//! The entry point of a replica's state machine. It tracks the replica's role, passes events to that role, and refuses requests that the
-//! role cannot serve.
+//! The entry point of a replica's state machine. It tracks the replica's role, passes events to
+//! that role, and refuses requests that the role cannot serve.
 //!
-//! - Invariant R5: a replica never acts under a leader epoch older than the latest one that it has seen.
-//! - Every `Produce` and `DeleteRecords` gets exactly one answer. After an `Append` effect, the driver must report `Appended`, fail the
-//!   request itself, or queue the request again.
+//! - Invariant R5: a replica never acts under a leader epoch older than the latest one that it has
+//!   seen.
+//! - Every `Produce` and `DeleteRecords` gets exactly one answer. After an `Append` effect, the
+//!   driver must report `Appended`, fail the request itself, or queue the request again.
 //! - A replica that has gone offline or stopped refuses all requests permanently.
 
 use std::cmp::Ordering;
@@ -21,14 +22,17 @@ use super::judge::Removal;
 use super::leader::{Leader, PendingProduce};
 use super::policy::{AllowedWriters, Floor, LogPolicy, RemoteLogRestrictions, WriteOrigin};
 
-/// A partition leader's current leader epoch and offsets. They are published to readers together with the log.
+/// A partition leader's current leader epoch and offsets. They are published to readers together
+/// with the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochState {
     pub leader_epoch: LeaderEpoch,
-    /// The log end offset when this leader epoch began. If a mirror truncates or discards the log, this is reset to the new log end offset.
+    /// The log end offset when this leader epoch began. If a mirror truncates or discards the log,
+    /// this is reset to the new log end offset.
     pub epoch_start: Offset,
     pub high_watermark: Offset,
-    /// The highest log start offset among the in-sync followers, or 0 if there are none. `Offset::MAX` until each of them has fetched.
+    /// The highest log start offset among the in-sync followers, or 0 if there are none.
+    /// `Offset::MAX` until each of them has fetched.
     pub common_start: Offset,
 }
 
@@ -72,7 +76,8 @@ enum Role {
 pub(crate) struct Partition {
     me: BrokerId,
     settings: Settings,
-    /// The partition's state in tiered storage. It is boxed to save memory, because few partitions are tiered.
+    /// The partition's state in tiered storage. It is boxed to save memory, because few partitions
+    /// are tiered.
     remote_log: Option<Box<RemoteLogRestrictions>>,
     role: Role,
 }
@@ -114,7 +119,8 @@ impl Partition {
             && matches!(&self.role, Role::Leader(leader) if leader.epoch() == leader_epoch)
     }
 
-    /// The end of the partition's remote log in tiered storage. `None` if there is no remote log, or if its end offset is 0.
+    /// The end of the partition's remote log in tiered storage. `None` if there is no remote log,
+    /// or if its end offset is 0.
     pub(crate) fn remote_log_end(&self) -> Option<Floor> {
         self.remote_log
             .as_ref()?
@@ -134,7 +140,8 @@ impl Partition {
         Some(self.role_state().epoch_and_high_watermark()?.1)
     }
 
-    /// Whether the partition needs periodic [`Event::CheckIsr`] events. While this is false, such an event would have no effect.
+    /// Whether the partition needs periodic [`Event::CheckIsr`] events. While this is false, such
+    /// an event would have no effect.
     pub(crate) fn needs_isr_checks(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.needs_isr_checks())
     }
@@ -148,13 +155,15 @@ impl Partition {
         matches!(&self.role, Role::Leader(leader) if leader.is_draining(now))
     }
 
-    /// Whether this replica leads, and `fetch` reports less progress than is already recorded for its follower.
+    /// Whether this replica leads, and `fetch` reports less progress than is already recorded for
+    /// its follower.
     pub(crate) fn would_lower_progress(&self, fetch: &FollowerFetch) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.would_lower_progress(fetch))
     }
 
-    /// On a leader, marks each ISR member that has the whole log as caught up at the time of its last fetch of any partition.
-    /// Call this before reporting the new log end, `end`, with [`Event::Moved`].
+    /// On a leader, marks each ISR member that has the whole log as caught up at the time of its
+    /// last fetch of any partition. Call this before reporting the new log end, `end`, with
+    /// [`Event::Moved`].
     pub(crate) fn mark_followers_caught_up(
         &mut self,
         end: Offset,
@@ -165,8 +174,9 @@ impl Partition {
         });
     }
 
-    /// Called when the metadata name this broker as the leader, but its log is not ready yet. If the controller asks for a leadership
-    /// handover before the replica has begun to lead, the replica agrees at once. That is safe because it has acknowledged no writes.
+    /// Called when the metadata name this broker as the leader, but its log is not ready yet. If
+    /// the controller asks for a leadership handover before the replica has begun to lead, the
+    /// replica agrees at once. That is safe because it has acknowledged no writes.
     pub(crate) fn on_elected_before_log_is_ready(
         &self,
         leadership: &LeaderMetadata,
@@ -203,8 +213,9 @@ impl Partition {
             Event::CheckIsr => {
                 self.with_leader(|leader| {
                     leader.maybe_shrink_isr(now, settings, effects);
-                    // The high watermark can advance merely because time has passed: a follower outside the ISR no longer holds it back
-                    // once that follower has lagged for too long. Also time out overdue requests, in case no other event arrives.
+                    // The high watermark can advance merely because time has passed: a follower
+                    // outside the ISR no longer holds it back once that follower has lagged for too
+                    // long. Also time out overdue requests, in case no other event arrives.
                     leader.advance_high_watermark(now, settings, effects);
                     leader.time_out_requests(now, effects);
                 });
@@ -377,7 +388,8 @@ impl Partition {
                 follower.high_watermark()
             }
             Role::Leader(leader) => {
-                // The leader never changes within a leader epoch, so only a later epoch can turn this leader into a follower.
+                // The leader never changes within a leader epoch, so only a later epoch can turn
+                // this leader into a follower.
                 if following.leader_epoch <= leader.epoch()
                     || following.partition_epoch < leader.partition_epoch()
                 {
@@ -411,12 +423,14 @@ impl Partition {
         }
     }
 
-    /// Returns the leader's state if `origin` may write. Refuses the request `ticket` and returns `None` in these cases:
+    /// Returns the leader's state if `origin` may write. Refuses the request `ticket` and returns
+    /// `None` in these cases:
     ///
     /// - This replica does not lead.
     /// - Mirroring forbids writes by `origin`.
     /// - `origin` names a leader epoch other than the current one.
-    /// - The current leader epoch is at most `no_writes_until`, the last epoch in which tiered storage blocks writes.
+    /// - The current leader epoch is at most `no_writes_until`, the last epoch in which tiered
+    ///   storage blocks writes.
     fn leader_or_refuse_write(
         &mut self,
         ticket: RequestTicket,
@@ -438,7 +452,8 @@ impl Partition {
         None
     }
 
-    /// Returns the leader's state. If this replica does not lead, refuses the request that `ticket` identifies and returns `None`.
+    /// Returns the leader's state. If this replica does not lead, refuses the request that `ticket`
+    /// identifies and returns `None`.
     fn leader_or_refuse(
         &mut self,
         ticket: RequestTicket,

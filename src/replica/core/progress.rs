@@ -1,4 +1,5 @@
-//! A leader's record of one follower: its log's offsets, and the time at which it was last caught up.
+//! A leader's record of one follower: its log's offsets, and the time at which it was last caught
+//! up.
 
 use std::time::Duration;
 
@@ -8,26 +9,29 @@ use ottla_storage::time::MonoMillis;
 
 use super::effect::FollowerFetch;
 
-/// The progress of one follower in one leader epoch. A follower that has not fetched yet is assumed to have no records.
+/// The progress of one follower in one leader epoch. A follower that has not fetched yet is assumed
+/// to have no records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FollowerProgress {
     log_end: Option<Offset>,
     log_start: Offset,
     broker_epoch: Option<BrokerEpoch>,
     is_eligible: bool,
-    /// The metadata version at which the follower was last marked as ineligible for the ISR. If a fetch found the follower eligible in
-    /// an older version, that finding is outdated and is ignored.
+    /// The metadata version at which the follower was last marked as ineligible for the ISR. If a
+    /// fetch found the follower eligible in an older version, that finding is outdated and is
+    /// ignored.
     ineligible_since: ImageVersion,
-    /// The latest time at which the follower was caught up with the leader's log end. `None` if it has not caught up in this leader epoch.
+    /// The latest time at which the follower was caught up with the leader's log end. `None` if it
+    /// has not caught up in this leader epoch.
     caught_up_at: Option<MonoMillis>,
-    /// The time of a recent fetch, and the leader's log end offset at that time. A follower that reaches this offset counts as caught up
-    /// as of that time.
+    /// The time of a recent fetch, and the leader's log end offset at that time. A follower that
+    /// reaches this offset counts as caught up as of that time.
     last_fetch: Option<(MonoMillis, Offset)>,
 }
 
 impl FollowerProgress {
-    /// Returns a follower's progress at the start of a leader epoch. An ISR member is treated as caught up at `now`, which gives it
-    /// `replica.lag.time.max.ms` to send its first fetch.
+    /// Returns a follower's progress at the start of a leader epoch. An ISR member is treated as
+    /// caught up at `now`, which gives it `replica.lag.time.max.ms` to send its first fetch.
     pub(crate) fn initial(now: MonoMillis, is_in_sync: bool) -> Self {
         Self {
             caught_up_at: is_in_sync.then_some(now),
@@ -35,7 +39,8 @@ impl FollowerProgress {
         }
     }
 
-    /// Carries the progress over to the same leader's next epoch. The follower's offsets remain valid.
+    /// Carries the progress over to the same leader's next epoch. The follower's offsets remain
+    /// valid.
     pub(crate) fn for_next_epoch(
         self,
         now: MonoMillis,
@@ -49,7 +54,8 @@ impl FollowerProgress {
         }
     }
 
-    /// Records a fetch whose leader epoch the caller has checked. Ignores a delayed fetch from an older broker epoch.
+    /// Records a fetch whose leader epoch the caller has checked. Ignores a delayed fetch from an
+    /// older broker epoch.
     pub(crate) fn record_fetch(&mut self, now: MonoMillis, fetch: &FollowerFetch) {
         if fetch.broker_epoch < self.broker_epoch {
             return;
@@ -59,12 +65,13 @@ impl FollowerProgress {
         } else if let Some((at, end)) = self.last_fetch
             && fetch.offset >= end
         {
-            // The follower now has everything that the leader had at the time of an earlier fetch (`last_fetch`). So it counts as having
-            // been caught up at that time.
+            // The follower now has everything that the leader had at the time of an earlier fetch
+            // (`last_fetch`). So it counts as having been caught up at that time.
             self.caught_up_at = self.caught_up_at.max(Some(at));
         }
-        // `last_fetch` holds an earlier log end of the leader, which the follower has to reach. Do not replace it if the records up to that
-        // offset have been sent but not yet acknowledged. A later fetch will acknowledge them.
+        // `last_fetch` holds an earlier log end of the leader, which the follower has to reach. Do
+        // not replace it if the records up to that offset have been sent but not yet acknowledged.
+        // A later fetch will acknowledge them.
         let is_in_flight =
             |(_, end): &(MonoMillis, Offset)| fetch.offset < *end && fetch.sent_end >= Some(*end);
         self.last_fetch = self
@@ -77,8 +84,8 @@ impl FollowerProgress {
         self.is_eligible = self.fetch_shows_isr_eligibility(fetch);
     }
 
-    /// Whether `fetch` would lower the follower's recorded offsets, or make the follower ineligible for the ISR. A delayed fetch from an
-    /// abandoned connection can do so.
+    /// Whether `fetch` would lower the follower's recorded offsets, or make the follower ineligible
+    /// for the ISR. A delayed fetch from an abandoned connection can do so.
     pub(crate) fn would_lower_progress(&self, fetch: &FollowerFetch) -> bool {
         Some(fetch.offset) < self.log_end
             || fetch.log_start < self.log_start
@@ -94,14 +101,15 @@ impl FollowerProgress {
         self.caught_up_at = self.caught_up_at.max(at);
     }
 
-    /// Marks the follower as ineligible for the ISR. A fetch that was checked against metadata older than `since` cannot make it
-    /// eligible again.
+    /// Marks the follower as ineligible for the ISR. A fetch that was checked against metadata
+    /// older than `since` cannot make it eligible again.
     pub(crate) fn mark_ineligible(&mut self, since: ImageVersion) {
         self.is_eligible = false;
         self.ineligible_since = self.ineligible_since.max(since);
     }
 
-    /// Records that the controller has kept the follower out of the ISR or removed it. The follower is ineligible until it fetches again.
+    /// Records that the controller has kept the follower out of the ISR or removed it. The follower
+    /// is ineligible until it fetches again.
     pub(crate) fn mark_refused_by_controller(&mut self) {
         self.is_eligible = false;
     }
@@ -162,8 +170,8 @@ mod tests {
         }
     }
 
-    /// KAFKA-15221: a fetch that a follower sent before it restarted can reach the leader afterwards. Its fetch offset may then claim
-    /// records that the follower no longer has.
+    /// KAFKA-15221: a fetch that a follower sent before it restarted can reach the leader
+    /// afterwards. Its fetch offset may then claim records that the follower no longer has.
     #[test]
     fn stale_metadata_and_stale_broker_epochs_are_ignored() {
         let now = MonoMillis::ZERO;
@@ -188,7 +196,8 @@ mod tests {
         assert_eq!(progress.broker_epoch(), BrokerEpoch::from_wire(7));
     }
 
-    /// Invariant R13: records that the leader has sent do not count as the follower's progress until a later fetch acknowledges them.
+    /// Invariant R13: records that the leader has sent do not count as the follower's progress
+    /// until a later fetch acknowledges them.
     #[test]
     fn a_follower_with_pipelined_fetches_is_caught_up_only_if_it_acknowledges_responses() {
         let is_caught_up = |acknowledged: fn(u32) -> u32, unsent: u32| {

@@ -1,7 +1,8 @@
 //! The thread that copies logs to other directories, and then switches each replica to its copy.
 //!
-//! A switch closes the log, copies the remaining records, waits until the controller has recorded the new directory, removes the old log,
-//! and opens the new one. This order ensures that the directory named in the metadata always has the whole log.
+//! A switch closes the log, copies the remaining records, waits until the controller has recorded
+//! the new directory, removes the old log, and opens the new one. This order ensures that the
+//! directory named in the metadata always has the whole log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,16 +22,19 @@ use crate::replicas::Replicas;
 use crate::view::View;
 use crate::{OpenFailure, OpenedLog, Replica, ReplicaKey};
 
-/// A log is copied in rounds, each up to the log's current end. The copy has nearly caught up once a round copies at most this many
-/// bytes, or takes at most `FINAL_COPY_ROUND_TIME_MAX`. Writes can then be blocked while the rest is copied.
+/// A log is copied in rounds, each up to the log's current end. The copy has nearly caught up once
+/// a round copies at most this many bytes, or takes at most `FINAL_COPY_ROUND_TIME_MAX`. Writes can
+/// then be blocked while the rest is copied.
 const FINAL_COPY_ROUND_BYTES_MAX: u64 = 1 << 20;
 const FINAL_COPY_ROUND_TIME_MAX: Duration = Duration::from_millis(50);
-/// How many rounds of copying one log gets in a row, where a round copies up to the log's current end. Without a limit, a fast-growing log
-/// would block the moves of other logs.
+/// How many rounds of copying one log gets in a row, where a round copies up to the log's current
+/// end. Without a limit, a fast-growing log would block the moves of other logs.
 const COPY_ROUNDS_MAX: usize = 4;
-/// How often the copying thread checks whether to give up, while it waits for the throttle or for a log to be removed or reopened.
+/// How often the copying thread checks whether to give up, while it waits for the throttle or for a
+/// log to be removed or reopened.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How often the last step of a move checks whether the metadata name the new directory. Writes are blocked during this step.
+/// How often the last step of a move checks whether the metadata name the new directory. Writes are
+/// blocked during this step.
 const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The state of a move after the copying thread has tried to advance the move.
@@ -38,7 +42,8 @@ const METADATA_POLL_INTERVAL: Duration = Duration::from_millis(2);
 enum MoveStatus {
     /// The move has finished or failed permanently, or the replica is no longer on this broker.
     Over,
-    /// The move will be retried, because it cannot start yet, was interrupted, or has failed temporarily.
+    /// The move will be retried, because it cannot start yet, was interrupted, or has failed
+    /// temporarily.
     Waits,
     /// The copy has not caught up yet, or cannot replace the original log yet.
     Copying(Box<FutureLog>),
@@ -46,8 +51,9 @@ enum MoveStatus {
 
 pub(super) struct Mover<C> {
     pub(super) replicas: Arc<Replicas>,
-    /// Returns whether the controller has recently confirmed that this broker is unfenced. The last step of a move blocks writes until the
-    /// controller has recorded the new directory, so that step must not start without a controller.
+    /// Returns whether the controller has recently confirmed that this broker is unfenced. The last
+    /// step of a move blocks writes until the controller has recorded the new directory, so that
+    /// step must not start without a controller.
     pub(super) has_controller: C,
 }
 
@@ -81,9 +87,10 @@ impl<C: Fn() -> bool> Mover<C> {
         self.replicas.directory_manager().find_by_id(id)
     }
 
-    /// Creates a `-future` directory for each new move, and removes the `-future` directory of each ended move. After a restart, these
-    /// directories determine which moves resume.
-    /// `copying` is the replica that is being copied right now, if any. Its directories are left for a later call.
+    /// Creates a `-future` directory for each new move, and removes the `-future` directory of each
+    /// ended move. After a restart, these directories determine which moves resume.
+    /// `copying` is the replica that is being copied right now, if any. Its directories are left
+    /// for a later call.
     fn update_future_dirs(&self, copying: Option<ReplicaKey>) {
         for (key, to, is_wanted) in self.moves().take_changed_moves(copying) {
             let (Some(dir), log) = (
@@ -94,7 +101,8 @@ impl<C: Fn() -> bool> Mover<C> {
             };
             let replica = self.replicas.find(key.topic, key.partition);
             if let Some(replica) = replica.filter(|_| is_wanted) {
-                // An error can be ignored here. If its cause persists, it is reported when the copying starts.
+                // An error can be ignored here. If its cause persists, it is reported when the
+                // copying starts.
                 let _ = dir.note_future(log, replica.topic());
             } else if let Err(error) = dir.remove_future(log) {
                 tracing::warn!(%log, %error, "could not remove the copy that a cancelled move between directories has left");
@@ -159,7 +167,8 @@ impl<C: Fn() -> bool> Mover<C> {
         }
         replica.ask_open();
         let Some(mut copy) = copy else {
-            // The log has never been written to. Create its files, so that it can be moved like any other log.
+            // The log has never been written to. Create its files, so that it can be moved like any
+            // other log.
             replica.request_log_creation();
             return Ok(MoveStatus::Waits);
         };
@@ -182,8 +191,9 @@ impl<C: Fn() -> bool> Mover<C> {
         Ok(MoveStatus::Copying(Box::new(copy)))
     }
 
-    /// Brings `copy` up to the end of the replica's log, and repeats that for the records that were appended meanwhile, at most
-    /// `COPY_ROUNDS_MAX` times in all. Returns whether the copy has nearly caught up.
+    /// Brings `copy` up to the end of the replica's log, and repeats that for the records that were
+    /// appended meanwhile, at most `COPY_ROUNDS_MAX` times in all. Returns whether the copy has
+    /// nearly caught up.
     fn try_copy_until_caught_up(
         &self,
         replica: &Replica,
@@ -212,7 +222,8 @@ impl<C: Fn() -> bool> Mover<C> {
         Ok(false)
     }
 
-    /// Charges `bytes` to the throttle, and waits if the rate is exceeded. Returns whether the copying should continue.
+    /// Charges `bytes` to the throttle, and waits if the rate is exceeded. Returns whether the
+    /// copying should continue.
     fn throttle_copy(&self, replica: &Replica, request: MoveRequest, bytes: u64) -> bool {
         let moves = self.moves();
         moves.throttle.passed(moves.clock.mono(), bytes);
@@ -226,7 +237,8 @@ impl<C: Fn() -> bool> Mover<C> {
         false
     }
 
-    /// Whether replacing the log with its copy can be expected to finish quickly, so that writes are not blocked for long.
+    /// Whether replacing the log with its copy can be expected to finish quickly, so that writes
+    /// are not blocked for long.
     fn can_switch_to_copy_quickly(&self, replica: &Replica, from: &LogDir, to: &LogDir) -> bool {
         self.is_dir_healthy(from)
             && self.is_dir_healthy(to)
@@ -239,7 +251,8 @@ impl<C: Fn() -> bool> Mover<C> {
         !self.moves().is_shutting_down() && !matches!(**replica.view(), View::Refused(_))
     }
 
-    /// Replaces the log with its copy. On every path, the replica receives either a reopened log or an error.
+    /// Replaces the log with its copy. On every path, the replica receives either a reopened log or
+    /// an error.
     fn switch_to_copy(
         &self,
         replica: &Replica,
@@ -264,13 +277,15 @@ impl<C: Fn() -> bool> Mover<C> {
                 && !replica.is_kept.load(Ordering::Acquire)
         };
         loop {
-            // If this loop returns early, both directories keep the log. At the next start, the metadata determine which copy is used.
+            // If this loop returns early, both directories keep the log. At the next start, the
+            // metadata determine which copy is used.
             if to.failure().is_some() {
                 replica.post_open_result(Err(OpenFailure::Offline));
                 return Err(MoveError::Offline);
             }
-            // Check this before `is_deleted`. A deletion first removes the replica from `Replicas`, and then takes it out of service.
-            // If the checks were swapped, a deletion between them would look like a failure, and the old log would stay.
+            // Check this before `is_deleted`. A deletion first removes the replica from `Replicas`,
+            // and then takes it out of service. If the checks were swapped, a deletion between them
+            // would look like a failure, and the old log would stay.
             let is_served = self.is_replica_in_service(replica);
             if replica.assigned_directory() == to.id() || is_deleted() {
                 break;
@@ -288,8 +303,9 @@ impl<C: Fn() -> bool> Mover<C> {
         Ok(())
     }
 
-    /// Removes the original log after a move, and waits for the removal. The partition accepts no writes meanwhile, so the wait ends early
-    /// if the old disk fails, hangs or is full. The node's next start cleans up any leftovers.
+    /// Removes the original log after a move, and waits for the removal. The partition accepts no
+    /// writes meanwhile, so the wait ends early if the old disk fails, hangs or is full. The node's
+    /// next start cleans up any leftovers.
     fn remove_old_log(&self, from: &LogDir, to: &LogDir, key: ReplicaKey) {
         let (alive, ended) = mpsc::sync_channel::<()>(0);
         let eviction = WholeLogRemoval::Moved {
@@ -328,8 +344,9 @@ impl<C: Fn() -> bool> Mover<C> {
             if !self.is_replica_in_service(replica) {
                 return Err(failure);
             }
-            // `Unrecovered` means that the log was not closed cleanly. Start its recovery scan here. Waiting for the automatic scan could
-            // deadlock: that scan waits for free disk space, which this thread may have to create by moving more logs.
+            // `Unrecovered` means that the log was not closed cleanly. Start its recovery scan
+            // here. Waiting for the automatic scan could deadlock: that scan waits for free disk
+            // space, which this thread may have to create by moving more logs.
             if failure == OpenFailure::Unrecovered && !std::mem::replace(&mut is_scanned, true) {
                 let scanned = home.recover(&config);
                 scanned.map_err(|_| OpenFailure::Offline)?;

@@ -1,9 +1,12 @@
-//! Appends producers' batches on the leader. Consecutive produce requests form a *group*, which shares one write.
+//! Appends producers' batches on the leader. Consecutive produce requests form a *group*, which
+//! shares one write.
 //!
-//! The driver prepares each batch, writes the whole group to the segment file, and then advances the log end (`PartitionLog::commit`).
+//! The driver prepares each batch, writes the whole group to the segment file, and then advances
+//! the log end (`PartitionLog::commit`).
 //!
 //! - A failed or short write fails the whole group, so none of its batches is acknowledged.
-//! - If the log cannot accept a batch until its disk has caught up, that batch and all later requests wait.
+//! - If the log cannot accept a batch until its disk has caught up, that batch and all later
+//!   requests wait.
 
 use std::collections::HashMap;
 
@@ -23,7 +26,8 @@ use super::super::producer_holds;
 use super::super::request::{Batch, Done, Produce, Request, RequestError, Writer};
 use super::{Driver, Log, PendingRequest, TurnState};
 
-/// A batch that the state machine has accepted for appending. Consecutive batches are written to the log together.
+/// A batch that the state machine has accepted for appending. Consecutive batches are written to
+/// the log together.
 #[derive(Debug)]
 pub(super) struct PendingAppend {
     pub(super) ticket: RequestTicket,
@@ -34,7 +38,8 @@ pub(super) struct PendingAppend {
     pub(super) result: Option<Result<Prepared, RequestError>>,
 }
 
-/// Checks and collects the producer ids that are new to the log, while the batches of one write are prepared.
+/// Checks and collects the producer ids that are new to the log, while the batches of one write are
+/// prepared.
 struct NewProducerIds<'a> {
     now: MonoMillis,
     pending_requests: &'a HashMap<RequestTicket, PendingRequest>,
@@ -50,8 +55,8 @@ struct NewProducer<'a> {
 }
 
 impl<'a> NewProducerIds<'a> {
-    /// If the batch's producer is new to the log, checks the client's limit on producer ids and the first sequence number, and returns
-    /// the producer.
+    /// If the batch's producer is new to the log, checks the client's limit on producer ids and the
+    /// first sequence number, and returns the producer.
     fn admit_new_producer(
         &mut self,
         log: &mut PartitionLog,
@@ -63,7 +68,8 @@ impl<'a> NewProducerIds<'a> {
         let Some(id) = batch.header().producer_id() else {
             return Ok(None);
         };
-        // During a truncation the log has no producer state. No check is needed then, because the log refuses the batch anyway.
+        // During a truncation the log has no producer state. No check is needed then, because the
+        // log refuses the batch anyway.
         let is_new = log.is_ready()
             && log.producers().get(id).is_none()
             && self.prepared.iter().all(|it| it.id != id);
@@ -86,7 +92,8 @@ impl<'a> NewProducerIds<'a> {
     }
 }
 
-/// The log itself requires a `V2` transaction to start at sequence 0, and it ignores the sequences of coordinators.
+/// The log itself requires a `V2` transaction to start at sequence 0, and it ignores the sequences
+/// of coordinators.
 fn needs_check_of_first_sequence(writer: Writer) -> bool {
     match writer {
         Writer::Client => true,
@@ -99,7 +106,8 @@ impl PendingAppend {
     /// Whether the batch has failed, so that the producer's next batch could overtake its retry.
     fn may_be_overtaken(&self, now: MonoMillis) -> bool {
         match &self.result {
-            // After the deadline, the client has received a timeout, and may have sent its retry before this refusal.
+            // After the deadline, the client has received a timeout, and may have sent its retry
+            // before this refusal.
             Some(Err(RequestError::UnconfirmedFirstSequence)) => self.deadline < now,
             Some(Err(_)) | None => true,
             Some(Ok(_)) => false,
@@ -155,7 +163,8 @@ impl Driver {
             }
             start += count;
         }
-        // Batches are left over only if the log is no longer open, for example because the replica has stopped. Fail them.
+        // Batches are left over only if the log is no longer open, for example because the replica
+        // has stopped. Fail them.
         for append in appends.iter().skip(start) {
             self.turn
                 .answers
@@ -165,8 +174,8 @@ impl Driver {
         self.turn.appends = appends;
     }
 
-    /// Puts unwritten batches back among the waiting requests. They are checked again when they are retried, because this broker may have
-    /// lost the leadership by then.
+    /// Puts unwritten batches back among the waiting requests. They are checked again when they are
+    /// retried, because this broker may have lost the leadership by then.
     fn requeue_appends(&mut self, now: MonoMillis, appends: Vec<PendingAppend>) {
         let requests = appends.into_iter().filter_map(|append| {
             Some(Request::Produce(Produce {
@@ -234,8 +243,9 @@ impl Driver {
     }
 }
 
-/// Whether `batch` is a retry of the earlier batch `first`, which has the same sequence numbers. Normally it is. But if the topic was
-/// deleted and restored, the producer may have restarted its sequence at 0, so the timestamps decide.
+/// Whether `batch` is a retry of the earlier batch `first`, which has the same sequence numbers.
+/// Normally it is. But if the topic was deleted and restored, the producer may have restarted its
+/// sequence at 0, so the timestamps decide.
 fn is_retry_of_earlier_batch(batch: &Batch, first: AppendedBatch, policy: &Policy) -> bool {
     let Some(deleted_at) = batch.topic_deleted_at else {
         return true;
@@ -247,10 +257,11 @@ fn is_retry_of_earlier_batch(batch: &Batch, first: AppendedBatch, policy: &Polic
     }
 }
 
-/// Validates and appends as many batches from the front of `appends` as fit into one write. A refused batch ends the group, so that
-/// its guard reports before the next batch is checked.
+/// Validates and appends as many batches from the front of `appends` as fit into one write. A
+/// refused batch ends the group, so that its guard reports before the next batch is checked.
 ///
-/// Returns the number of batches handled, each of which now has a result. Returns 0 if the first batch has to wait for the disk.
+/// Returns the number of batches handled, each of which now has a result. Returns 0 if the first
+/// batch has to wait for the disk.
 fn append_in_one_write(
     log: &mut PartitionLog,
     appends: &mut [PendingAppend],
@@ -262,8 +273,8 @@ fn append_in_one_write(
 ) -> usize {
     let mut count = 0;
     let mut group = log.begin();
-    // Batches from coordinators use this policy, because coordinators validate their own records. Such a batch may be as large as a
-    // segment, regardless of `max.message.bytes`.
+    // Batches from coordinators use this policy, because coordinators validate their own records.
+    // Such a batch may be as large as a segment, regardless of `max.message.bytes`.
     let own = Policy {
         message_size_max: policy.segment_size_max,
         compression: None,
@@ -331,7 +342,8 @@ fn append_in_one_write(
         Err(error) => {
             drop(group);
             for append in appends.iter_mut().take(count) {
-                // Also fail the batches that were recognized as duplicates, because their originals may be part of the failed write.
+                // Also fail the batches that were recognized as duplicates, because their originals
+                // may be part of the failed write.
                 if matches!(append.result, Some(Ok(_))) {
                     append.result = Some(Err(RequestError::from(&error)));
                 }

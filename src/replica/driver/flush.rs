@@ -1,7 +1,8 @@
 //! Flushes the log of a partition with `flush.on.ack`.
 //!
-//! Only the log knows whether a flush is pending. The driver asks for one after every turn that leaves something unflushed, and the log
-//! merges these requests. So no order of events can leave records waiting without a flush.
+//! Only the log knows whether a flush is pending. The driver asks for one after every turn that
+//! leaves something unflushed, and the log merges these requests. So no order of events can leave
+//! records waiting without a flush.
 
 use std::ops::Range;
 

@@ -1,8 +1,10 @@
-//! Applies a leader's fetch responses to a follower's log, by appending records or by truncating those that the leader lacks.
+//! Applies a leader's fetch responses to a follower's log, by appending records or by truncating
+//! those that the leader lacks.
 //!
-//! - A response is applied only if its leader epoch and fetch offset still match the log, and no truncation is in progress. Any other
-//!   response is outdated.
-//! - Records that cannot be appended are dropped. The fetcher then sees that the log has not grown, and backs off.
+//! - A response is applied only if its leader epoch and fetch offset still match the log, and no
+//!   truncation is in progress. Any other response is outdated.
+//! - Records that cannot be appended are dropped. The fetcher then sees that the log has not grown,
+//!   and backs off.
 
 use ottla_metadata::feature::Feature;
 use ottla_storage::Offset;
@@ -17,7 +19,8 @@ use super::super::repair::TailRefetchState;
 use super::Driver;
 use super::log::{Log, log_bounds};
 
-/// No producer is expected to retry a batch that is more than this many records below the high watermark.
+/// No producer is expected to retry a batch that is more than this many records below the high
+/// watermark.
 const PRODUCER_RETRY_WINDOW_RECORDS: u64 = 100_000;
 
 impl Driver {
@@ -54,7 +57,8 @@ impl Driver {
                 }
 
                 let mut result = Ok(0);
-                // Do not append if damage has left a hole at the end of the log. The log is about to be truncated at the hole's start.
+                // Do not append if damage has left a hole at the end of the log. The log is about
+                // to be truncated at the hole's start.
                 if !records.is_empty() && !has_hole_at_end {
                     let behind = state.high_watermark.since(log.log_end());
                     let is_catching_up =
@@ -104,22 +108,25 @@ impl Driver {
         self.run_state_machine(now, event);
     }
 
-    /// Whether invariant R12 applies: a follower is in sync only if its log starts no later than the leader's log. The rule does not
-    /// apply at older feature levels, or to a tiered topic, whose earlier records are in the object store.
+    /// Whether invariant R12 applies: a follower is in sync only if its log starts no later than
+    /// the leader's log. The rule does not apply at older feature levels, or to a tiered topic,
+    /// whose earlier records are in the object store.
     pub(super) fn isr_requires_matching_log_start(&self) -> bool {
         Feature::Checkups.exists_at(self.directories.feature_level())
             && !self.core.policy().is_tiered
     }
 
-    /// Handles a fetch response for a log that has no files yet. If the response has records or requires a truncation, the driver starts
-    /// creating the files and drops the response. The fetcher then repeats its fetch.
+    /// Handles a fetch response for a log that has no files yet. If the response has records or
+    /// requires a truncation, the driver starts creating the files and drops the response. The
+    /// fetcher then repeats its fetch.
     fn apply_response_to_unwritten_log(&mut self, now: MonoMillis, from: FromLeader) {
         if from.offset > Offset::ZERO {
             return;
         }
         match from.answer {
             Answer::Records { records, state } if records.is_empty() => {
-                // Record that this follower's log is a prefix of the leader's log. That needs no check, because the local log is empty.
+                // Record that this follower's log is a prefix of the leader's log. That needs no
+                // check, because the local log is empty.
                 self.damage.state.aligned = Some(from.leader_epoch);
                 self.damage.is_stale = true;
                 let replicated = effect::Event::Replicated {
@@ -135,10 +142,11 @@ impl Driver {
         }
     }
 
-    /// Keeps this follower's log marked as a confirmed prefix of the leader's log, if the same leader begins the very next epoch.
+    /// Keeps this follower's log marked as a confirmed prefix of the leader's log, if the same
+    /// leader begins the very next epoch.
     ///
-    /// Normally each leader epoch needs a new confirmation, which comes with a fetch response. An idle partition would not get one,
-    /// because fetch responses omit idle partitions.
+    /// Normally each leader epoch needs a new confirmation, which comes with a fetch response. An
+    /// idle partition would not get one, because fetch responses omit idle partitions.
     pub(super) fn carry_alignment_over(&mut self, next: &FollowerMetadata) {
         let before = self.core.follower().map(Follower::metadata);
         let goes_on = before.is_some_and(|before| {
@@ -155,7 +163,8 @@ impl Driver {
         let Some(replica) = self.replica.upgrade() else {
             return;
         };
-        // Running out of file descriptors is logged only at debug level here, because the data directory warns once for all its logs.
+        // Running out of file descriptors is logged only at debug level here, because the data
+        // directory warns once for all its logs.
         let is_told = matches!(
             error,
             FollowerAppendError::Write(WriteError::OutOfResources)

@@ -1,9 +1,10 @@
 //! The life cycle of a partition's log, from opening it to closing or removing it.
 //!
 //! - The directory's I/O thread opens the log when it is first needed. Requests wait until then.
-//! - A log that has never been written to has no files. The replica can lead or follow without them, and the first write waits until they
-//!   are created.
-//! - While a log is closed for a repair or a move, readers use its last view. Writes and role changes wait until it is open again.
+//! - A log that has never been written to has no files. The replica can lead or follow without
+//!   them, and the first write waits until they are created.
+//! - While a log is closed for a repair or a move, readers use its last view. Writes and role
+//!   changes wait until it is open again.
 //! - A log in the state `Doomed` or `Gone` is never used again, and waiting requests are refused.
 
 use std::sync::{Arc, mpsc};
@@ -23,21 +24,24 @@ use super::{AssignedRole, Driver};
 #[derive(Debug)]
 pub(super) enum Log {
     Closed,
-    /// The I/O thread is opening the log. `is_scanned` is set if the log's recovery scan finishes in the meantime.
+    /// The I/O thread is opening the log. `is_scanned` is set if the log's recovery scan finishes
+    /// in the meantime.
     Opening {
         is_scanned: bool,
     },
     /// The log is waiting for its recovery scan.
     Recovering,
-    /// The log cannot be opened at the moment. Requests are refused, and a later request triggers another attempt.
+    /// The log cannot be opened at the moment. Requests are refused, and a later request triggers
+    /// another attempt.
     Unavailable,
-    /// The log has never been written to, and has no files. A write creates them, but not before the given time. That time enforces a
-    /// pause after a failed attempt to create the files.
+    /// The log has never been written to, and has no files. A write creates them, but not before
+    /// the given time. That time enforces a pause after a failed attempt to create the files.
     Unwritten(MonoMillis),
     /// The I/O thread is creating the log's files.
     Creating,
     Open(Box<PartitionLog>),
-    /// The log is closed for a repair or for a move to another directory. Readers keep using the view from before it was closed.
+    /// The log is closed for a repair or for a move to another directory. Readers keep using the
+    /// view from before it was closed.
     Moving(Arc<LogView>),
     /// The replica has stopped while its log was being opened, created, repaired or moved.
     /// When that operation finishes, the driver applies the given action to the log.
@@ -63,18 +67,20 @@ impl Log {
 /// The action to take on the log of a replica that has stopped.
 #[derive(Debug)]
 pub(super) enum LogActionOnStop {
-    /// Keep the files, for example because the log is offline, or because its deleted topic can still be restored.
+    /// Keep the files, for example because the log is offline, or because its deleted topic can
+    /// still be restored.
     Keep,
     Evict(WholeLogRemoval),
     Close(CloseGuard),
 }
 
-/// A guard that is dropped when the attempt to close a log has ended. A shutdown waits until all clones have been dropped.
+/// A guard that is dropped when the attempt to close a log has ended. A shutdown waits until all
+/// clones have been dropped.
 pub(crate) type CloseGuard = mpsc::SyncSender<()>;
 
-/// The channel through which the driver hands its log to the thread that moves it to another directory. If the log is not available,
-/// the driver drops this sender instead. The thread gives the log back through
-/// [`Replica::post_open_result`](super::super::Replica::post_open_result).
+/// The channel through which the driver hands its log to the thread that moves it to another
+/// directory. If the log is not available, the driver drops this sender instead. The thread gives
+/// the log back through [`Replica::post_open_result`](super::super::Replica::post_open_result).
 pub(crate) type LogSender = mpsc::SyncSender<PartitionLog>;
 
 impl Driver {
@@ -85,7 +91,8 @@ impl Driver {
         }
     }
 
-    /// Applies retention to a closed log. Opens the log if it may need compaction, because the cleaner works only on open logs.
+    /// Applies retention to a closed log. Opens the log if it may need compaction, because the
+    /// cleaner works only on open logs.
     ///
     /// Returns when retention is due again, or `None` if that is not known yet.
     pub(super) fn apply_retention_to_closed_log(&mut self, now: MonoMillis) -> Option<WallMillis> {
@@ -124,7 +131,8 @@ impl Driver {
         }
     }
 
-    /// Starts creating the files of a log that has never been written to, unless a recent attempt has failed.
+    /// Starts creating the files of a log that has never been written to, unless a recent attempt
+    /// has failed.
     pub(super) fn start_creating_log_if_due(&mut self, now: MonoMillis) {
         let is_due = matches!(self.log, Log::Unwritten(after) if after <= now);
         if let Some(replica) = self.replica.upgrade().filter(|_| is_due) {
@@ -156,10 +164,11 @@ impl Driver {
 
     fn install_log(&mut self, mut log: PartitionLog) {
         log.set_config(self.config.log.clone());
-        // Make the cleaner keep tombstones and transaction markers for now. This broker does not know yet whether another replica still
-        // needs to copy them.
+        // Make the cleaner keep tombstones and transaction markers for now. This broker does not
+        // know yet whether another replica still needs to copy them.
         log.hold_deletes();
-        // Record the current leader epoch in the log again. A newly created or recovered log knows only the epochs that have records.
+        // Record the current leader epoch in the log again. A newly created or recovered log knows
+        // only the epochs that have records.
         if let RoleState::Leads(state) = self.core.role_state()
             && let Some(epoch) = self.core.policy().epoch_to_record(state.leader_epoch)
         {
@@ -182,8 +191,8 @@ impl Driver {
         match result {
             Ok(OpenedLog { log, .. }) => {
                 self.install_log(log);
-                // A repair may have restored records that fetches are waiting for. Forget what was last published to readers, so that the
-                // next `publish_view` wakes those fetches.
+                // A repair may have restored records that fetches are waiting for. Forget what was
+                // last published to readers, so that the next `publish_view` wakes those fetches.
                 self.published_state = None;
                 self.enforce_invariants(now);
                 self.on_bounds_changed(now);
@@ -192,8 +201,8 @@ impl Driver {
             Err(OpenFailure::Offline) => {
                 self.stop_replica(now, effect::Event::Offline, LogActionOnStop::Keep);
             }
-            // Do not retry here. The thread that moves a log does its own retries, and reports this failure only when the replica or the
-            // node is stopping.
+            // Do not retry here. The thread that moves a log does its own retries, and reports this
+            // failure only when the replica or the node is stopping.
             Err(OpenFailure::Unavailable | OpenFailure::Unrecovered) => {
                 self.stop_replica(now, effect::Event::Resign, LogActionOnStop::Keep);
             }
@@ -207,7 +216,8 @@ impl Driver {
                 self.install_log(log);
                 self.on_bounds_changed(now);
             }
-            // The log could not be created, so the waiting writes are refused. The first write after `OPEN_PAUSE` tries again to create it.
+            // The log could not be created, so the waiting writes are refused. The first write
+            // after `OPEN_PAUSE` tries again to create it.
             Err(OpenFailure::Unavailable | OpenFailure::Unrecovered) => {
                 self.log = Log::Unwritten(now.saturating_add(OPEN_PAUSE));
             }
@@ -245,12 +255,13 @@ impl Driver {
                 self.opened_high_watermark = high_watermark;
                 self.apply_pending_role(now);
             }
-            // Opening failed because the log still needed its recovery scan, but the scan has finished since. No further event would
-            // trigger a retry, so retry now.
+            // Opening failed because the log still needed its recovery scan, but the scan has
+            // finished since. No further event would trigger a retry, so retry now.
             Err(OpenFailure::Unrecovered) if is_scanned => self.start_opening_log(now),
             Err(OpenFailure::Unrecovered) => self.log = Log::Recovering,
-            // Do not set `is_changed`, because that would wake the waiting readers. They would at once trigger another attempt to open
-            // the log, whose failure would wake them again, in an endless loop.
+            // Do not set `is_changed`, because that would wake the waiting readers. They would at
+            // once trigger another attempt to open the log, whose failure would wake them again, in
+            // an endless loop.
             Err(OpenFailure::Unavailable) => {
                 self.log = Log::Unavailable;
                 if let Some(replica) = self.replica.upgrade() {
@@ -282,8 +293,9 @@ impl Driver {
             LogEvent::Recovered { .. } => match &mut self.log {
                 Log::Recovering => self.start_opening_log(now),
                 Log::Opening { is_scanned } => *is_scanned = true,
-                // If the recovery has found damage, open the log now, because only an open log reports its missing ranges. Otherwise the
-                // damage would go unreported until a reader opens the log.
+                // If the recovery has found damage, open the log now, because only an open log
+                // reports its missing ranges. Otherwise the damage would go unreported until a
+                // reader opens the log.
                 Log::Closed => {
                     let replica = self.replica.upgrade();
                     if replica.is_some_and(|it| self.directories.has_recovery_found_damage(&it)) {
@@ -292,7 +304,8 @@ impl Driver {
                 }
                 _ => {}
             },
-            // Nothing to do here, because the driver tries to resume the waiting requests after each turn.
+            // Nothing to do here, because the driver tries to resume the waiting requests after
+            // each turn.
             LogEvent::CaughtUp => {}
             LogEvent::CleanerWaits => {
                 if let Log::Open(log) = &mut self.log {
@@ -309,7 +322,8 @@ impl Driver {
         }
     }
 
-    /// Stops the replica permanently. Pending requests are refused, and the log is handled as `action` says.
+    /// Stops the replica permanently. Pending requests are refused, and the log is handled as
+    /// `action` says.
     pub(super) fn stop_replica(
         &mut self,
         now: MonoMillis,
@@ -356,8 +370,8 @@ impl Driver {
     }
 }
 
-/// Chooses what to do with a log whose replica was stopped twice while the log was being opened. The later action wins, unless the
-/// earlier one removes the log (`Evict`).
+/// Chooses what to do with a log whose replica was stopped twice while the log was being opened.
+/// The later action wins, unless the earlier one removes the log (`Evict`).
 fn merge_stop_actions(earlier: LogActionOnStop, later: LogActionOnStop) -> LogActionOnStop {
     match (earlier, later) {
         (earlier @ LogActionOnStop::Evict(_), _) => earlier,

@@ -1,6 +1,8 @@
-//! Applies the changes that a mirror copies from another cluster (the *source cluster*) to the leader's log.
+//! Applies the changes that a mirror copies from another cluster (the *source cluster*) to the
+//! leader's log.
 //!
-//! Invariant X3: once a mirrored topic has been made writable, no batch is checked against the state of a producer from the source cluster.
+//! Invariant X3: once a mirrored topic has been made writable, no batch is checked against the
+//! state of a producer from the source cluster.
 
 use ottla_config::TopicOrigin;
 use ottla_storage::log::{FollowerAppendError, PrepareError, TruncateError};
@@ -13,8 +15,9 @@ use super::log::Log;
 use super::remove::RemovalError;
 
 impl Driver {
-    /// Removes the source cluster's producers from the producer state of a formerly mirrored log, before the leader appends. The removal
-    /// has to be repeated after the log is replayed or replicated, because both bring those producers back.
+    /// Removes the source cluster's producers from the producer state of a formerly mirrored log,
+    /// before the leader appends. The removal has to be repeated after the log is replayed or
+    /// replicated, because both bring those producers back.
     pub(super) fn forget_source_cluster_producers(&mut self) {
         if let TopicOrigin::Promoted {
             first_epoch,
@@ -32,7 +35,8 @@ impl Driver {
     pub(super) fn handle_mirror_request(&mut self, now: MonoMillis, request: MirrorChangeRequest) {
         let result = self.apply_mirrored_log_change(now, &request);
         self.publish_view();
-        // The send fails if the mirror has stopped waiting. The mirror then learns the result from the partition's view.
+        // The send fails if the mirror has stopped waiting. The mirror then learns the result from
+        // the partition's view.
         let _ = request.done.send(result);
     }
 
@@ -58,8 +62,9 @@ impl Driver {
             Step::Append(records) => {
                 let appended = log.append_history(records, self.clock.wall());
                 let count = log.log_end().since(request.log_end).unwrap_or(0);
-                // A failed append may still have written some batches, but does not report their size. Count them as one byte, which is
-                // enough to signal new records to waiting readers.
+                // A failed append may still have written some batches, but does not report their
+                // size. Count them as one byte, which is enough to signal new records to waiting
+                // readers.
                 let bytes = appended
                     .as_ref()
                     .map_or_else(|_| count.min(1), |it| it.bytes);

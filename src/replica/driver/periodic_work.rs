@@ -1,7 +1,7 @@
 //! Runs and schedules a replica's periodic work: ISR checks, retention and producer expiry.
 //!
-//! After an event that may have changed the log or its settings, the replica is scheduled for the next round. Only that round
-//! computes the exact due time, which keeps appends cheap.
+//! After an event that may have changed the log or its settings, the replica is scheduled for the
+//! next round. Only that round computes the exact due time, which keeps appends cheap.
 
 use std::sync::atomic::Ordering;
 
@@ -12,8 +12,9 @@ use super::super::schedule::{Chore, DUE_IN_NEXT_ROUND, NEVER};
 use super::{Driver, Event, Log};
 
 impl Event {
-    /// Whether the event can bring forward the time at which retention or producer expiry is next due. Events that only move the high
-    /// watermark return false. They can unblock retention, but blocked retention is retried periodically anyway.
+    /// Whether the event can bring forward the time at which retention or producer expiry is next
+    /// due. Events that only move the high watermark return false. They can unblock retention, but
+    /// blocked retention is retried periodically anyway.
     pub(super) fn may_make_expiry_earlier(&self) -> bool {
         !matches!(
             self,
@@ -33,7 +34,8 @@ impl Driver {
         let next = match chore {
             Chore::CheckIsr => {
                 self.run_state_machine(now, effect::Event::CheckIsr);
-                // `schedule_periodic_work` runs after the queued events, and schedules another check if one is needed.
+                // `schedule_periodic_work` runs after the queued events, and schedules another
+                // check if one is needed.
                 Some(NEVER)
             }
             Chore::Retain => self.enforce_retention(now),
@@ -43,7 +45,8 @@ impl Driver {
             .set_due_time(chore, next.unwrap_or(DUE_IN_NEXT_ROUND));
     }
 
-    /// Removes a limited number of expired producers. Returns when the next producer can expire, or `None` if that is not known.
+    /// Removes a limited number of expired producers. Returns when the next producer can expire, or
+    /// `None` if that is not known.
     fn expire_producers(&mut self) -> Option<WallMillis> {
         let now = self.clock.expiry();
         let due = match &mut self.log {
@@ -51,7 +54,8 @@ impl Driver {
                 log.expire_producers(now);
                 self.producer_accounting
                     .expire(now, log.config().producers.expiry);
-                // During a truncation, the time of the next producer expiry is unknown, because the producer state is being rebuilt.
+                // During a truncation, the time of the next producer expiry is unknown, because the
+                // producer state is being rebuilt.
                 log.is_ready().then(|| log.producer_expiry_due())
             }
             _ => Some(NEVER),
@@ -65,11 +69,13 @@ impl Driver {
         due
     }
 
-    /// Reports the log's number of producers to `Holdings`, which tracks the resources that clients hold.
+    /// Reports the log's number of producers to `Holdings`, which tracks the resources that clients
+    /// hold.
     pub(super) fn report_producer_count(&mut self) {
         let mut count = 0;
         if let Log::Open(log) = &mut self.log {
-            // The producer state is empty during a truncation. Keep the old count, because most producers will be restored.
+            // The producer state is empty during a truncation. Keep the old count, because most
+            // producers will be restored.
             if log.producers().is_empty()
                 && self.producer_accounting.id_count() > 0
                 && !log.is_ready()
@@ -92,12 +98,14 @@ impl Driver {
         self.run_state_machine(now, effect::Event::Retain);
         match &mut self.log {
             Log::Open(log) => log.retention_due(self.clock.wall()),
-            // There is no open log to delete from. If the log is opened later, `schedule_periodic_work` schedules retention again.
+            // There is no open log to delete from. If the log is opened later,
+            // `schedule_periodic_work` schedules retention again.
             _ => Some(NEVER),
         }
     }
 
-    /// Schedules the periodic work (ISR check, retention, producer expiry) that the events just handled have made necessary.
+    /// Schedules the periodic work (ISR check, retention, producer expiry) that the events just
+    /// handled have made necessary.
     pub(super) fn schedule_periodic_work(&mut self) {
         if !self.due_times.is_due_in_next_round(Chore::CheckIsr)
             && (self.core.needs_isr_checks()

@@ -1,5 +1,5 @@
-//! Publishes the partition's `View` for readers, and then answers requests. Because of this order, an append is in the
-//! view before it is acknowledged.
+//! Publishes the partition's `View` for readers, and then answers requests. Because of this order,
+//! an append is in the view before it is acknowledged.
 
 use super::super::core::effect::{Refusal, RequestOutcome};
 use super::super::core::partition::RoleState;
@@ -104,8 +104,9 @@ impl Driver {
             && before != Some(role_state)
             && let Some(replica) = self.replica.upgrade()
         {
-            // Report the offline replica, so that the controller can elect another leader. This must follow the `publish` call above,
-            // because the report reads the replica's state from the published view.
+            // Report the offline replica, so that the controller can elect another leader. This
+            // must follow the `publish` call above, because the report reads the replica's state
+            // from the published view.
             self.directories.queue_directory_report(replica.key());
         }
     }
@@ -140,10 +141,12 @@ impl Driver {
         if before.leader_epoch != after.leader_epoch || was.0 != bounds.0 {
             return other;
         }
-        // The end of a transaction can make an unknown number of bytes visible to `read_committed` consumers. `u64::MAX` means "unknown".
+        // The end of a transaction can make an unknown number of bytes visible to `read_committed`
+        // consumers. `u64::MAX` means "unknown".
         let ends_transaction =
             was_stable < before.high_watermark && was_stable != self.published_last_stable;
-        // If the high watermark is at the log's end in both views, exactly the appended bytes have become visible.
+        // If the high watermark is at the log's end in both views, exactly the appended bytes have
+        // become visible.
         let is_level = before.high_watermark == was.1 && after.high_watermark == bounds.1;
         let visible_bytes = if ends_transaction {
             u64::MAX
@@ -161,7 +164,8 @@ impl Driver {
         }
     }
 
-    /// Sends the results in `self.turn.answers` to the requesters. The partition's new view must have been published first.
+    /// Sends the results in `self.turn.answers` to the requesters. The partition's new view must
+    /// have been published first.
     pub(super) fn send_pending_answers(&mut self) {
         let mut answers = std::mem::take(&mut self.turn.answers);
         for (ticket, answer) in answers.drain(..) {

@@ -1,8 +1,10 @@
-//! Removes records from a log, after the safety checks in `core::judge` have allowed the removal (decision 0042).
+//! Removes records from a log, after the safety checks in `core::judge` have allowed the removal
+//! (decision 0042).
 //!
 //! - No other file may call the storage functions that remove records. `clippy.toml` lists them.
 //! - A removal that changes the log's start or end offset is logged.
-//! - A broken invariant takes the replica offline and keeps its files. The controller then elects another replica.
+//! - A broken invariant takes the replica offline and keeps its files. The controller then elects
+//!   another replica.
 
 #![expect(clippy::disallowed_methods, reason = "this is the judge's executor")]
 
@@ -58,7 +60,8 @@ impl Driver {
         Some(self.build_replica_facts(log_bounds(log), log.view().last_epoch()))
     }
 
-    /// Takes the replica offline if its open log breaks an invariant. Call this after a role change, a removal of records or a reopen.
+    /// Takes the replica offline if its open log breaks an invariant. Call this after a role
+    /// change, a removal of records or a reopen.
     pub(super) fn enforce_invariants(&mut self, now: MonoMillis) {
         if let Some(Err(violation)) = self
             .replica_facts_if_log_open()
@@ -81,8 +84,9 @@ impl Driver {
         self.stop_replica(now, Event::Offline, LogActionOnStop::Keep);
     }
 
-    /// Like [`Self::try_remove_records`], but takes the replica offline if the truncation fails permanently. As an exception, such a
-    /// failure leaves the replica online if its log is suspected of damage.
+    /// Like [`Self::try_remove_records`], but takes the replica offline if the truncation fails
+    /// permanently. As an exception, such a failure leaves the replica online if its log is
+    /// suspected of damage.
     pub(super) fn remove_records(
         &mut self,
         now: MonoMillis,
@@ -105,7 +109,8 @@ impl Driver {
         result
     }
 
-    /// Removes records from the open log, if `decide_removal` allows it. Takes the replica offline if the log breaks an invariant.
+    /// Removes records from the open log, if `decide_removal` allows it. Takes the replica offline
+    /// if the log breaks an invariant.
     pub(super) fn try_remove_records(
         &mut self,
         now: MonoMillis,
@@ -163,7 +168,8 @@ impl Driver {
                 } else {
                     log.remove_passed(wall);
                 }
-                // Publish nothing if the log is unchanged, because a new view notifies every fetch session that has the partition.
+                // Publish nothing if the log is unchanged, because a new view notifies every fetch
+                // session that has the partition.
                 if Arc::ptr_eq(&view, &log.view()) {
                     return Ok(());
                 }
@@ -180,7 +186,8 @@ impl Driver {
             (action, leads),
             (RemovalAction::Restart(..), _) | (RemovalAction::Truncate(..), true)
         ) {
-            // Forget what was last published to readers. The next `publish_view` then sees a change, and wakes every waiting fetch.
+            // Forget what was last published to readers. The next `publish_view` then sees a
+            // change, and wakes every waiting fetch.
             self.published_state = None;
             self.run_state_machine(now, Event::Restarted(after));
         } else {
@@ -190,7 +197,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Logs a truncation or an explicit advance of the log start, and updates the truncation metrics.
+    /// Logs a truncation or an explicit advance of the log start, and updates the truncation
+    /// metrics.
     fn report_removal(
         &self,
         removal: &Removal,
@@ -211,7 +219,8 @@ impl Driver {
             RemovalAction::AdvanceStart(to) if to > before.start => {
                 return tracing::info!(%topic, partition, from = %before.start, %to, why, "moved the start of the log");
             }
-            // No message is needed here. The storage crate logs expired segments, and the broker logs lost offsets that were skipped.
+            // No message is needed here. The storage crate logs expired segments, and the broker
+            // logs lost offsets that were skipped.
             RemovalAction::AdvanceStart(_) | RemovalAction::Expire | RemovalAction::SkipHoles => {
                 return;
             }
@@ -232,12 +241,13 @@ impl Driver {
             counters.offsets.add(removed);
         }
         let is_lacked_by_leader = matches!(removal, Removal::Diverged(_) | Removal::LeaderEnds(_));
-        // A truncation is routine. Warn if the records were saved to separate files (`set_aside`), because such records may have been
-        // acknowledged, and may have no other copy.
+        // A truncation is routine. Warn if the records were saved to separate files (`set_aside`),
+        // because such records may have been acknowledged, and may have no other copy.
         if set_aside {
             tracing::warn!(%topic, partition, %from, %to, why, removed, set_aside, "truncated the log");
         } else if is_lacked_by_leader && to < self.end_at_clean_stop {
-            // The log does not store which records were acknowledged, but after a handover it has hardly any that the leader lacks.
+            // The log does not store which records were acknowledged, but after a handover it has
+            // hardly any that the leader lacks.
             tracing::warn!(%topic, partition, %from, %to, why, removed, set_aside, "truncated the log, and lost records from before \
                 this broker's clean stop: if it led the partition then, it may have acknowledged them with acks=1");
         } else {
@@ -258,12 +268,13 @@ impl Driver {
         }
     }
 
-    /// Compares this leader's log with `start`, a follower's log start offset. If the leader's records below `start` have expired, tries
-    /// to delete them. Returns true if the leader still has records below `start` afterwards. Does nothing and returns false unless
+    /// Compares this leader's log with `start`, a follower's log start offset. If the leader's
+    /// records below `start` have expired, tries to delete them. Returns true if the leader still
+    /// has records below `start` afterwards. Does nothing and returns false unless
     /// `isr_requires_matching_log_start` is true.
     ///
-    /// Ordinary retention may not delete those records, because it deletes only whole segments. `start` may come from a previous leader
-    /// whose segments had different boundaries.
+    /// Ordinary retention may not delete those records, because it deletes only whole segments.
+    /// `start` may come from a previous leader whose segments had different boundaries.
     pub(super) fn expiry_leaves_records_below(&mut self, now: MonoMillis, start: Offset) -> bool {
         match &self.log {
             Log::Open(log) if start > log.log_start() && self.isr_requires_matching_log_start() => {
@@ -274,7 +285,8 @@ impl Driver {
         }
     }
 
-    /// Applies retention to a closed log that this broker leads. Returns when retention is next due, or `None` if that is not known yet.
+    /// Applies retention to a closed log that this broker leads. Returns when retention is next
+    /// due, or `None` if that is not known yet.
     pub(super) fn expire_closed_log(
         &mut self,
         now: MonoMillis,
@@ -300,10 +312,11 @@ impl Driver {
             .build_replica_facts(bounds, state.last_epoch)
             .decide_removal(&Removal::Retention)
         {
-            // The callback opens the log. It is called only if retention needs the leader's current high watermark.
+            // The callback opens the log. It is called only if retention needs the leader's current
+            // high watermark.
             Ok(_) => dir.retain(key, config.clone(), Box::new(move || replica.ask_open())),
-            // `state` seems to violate an invariant, but it is only a summary of the log. Open the log, so that the invariants are
-            // checked against the log itself.
+            // `state` seems to violate an invariant, but it is only a summary of the log. Open the
+            // log, so that the invariants are checked against the log itself.
             Err(RemovalRefusal::Broken(_)) => self.open_log_if_closed(now),
             Err(RemovalRefusal::Unfounded | RemovalRefusal::Conflict(_)) => {}
         }
@@ -311,10 +324,12 @@ impl Driver {
     }
 }
 
-/// Deletes a whole log or renames it as a stray log, as `decide_handling` says. If the log is open, the caller passes it in `log`.
+/// Deletes a whole log or renames it as a stray log, as `decide_handling` says. If the log is open,
+/// the caller passes it in `log`.
 ///
-/// The files of a deleted log are removed after `delay`. `guard` is held until `dir` has handled the request, so its drop signals
-/// completion. The log of a purged topic is an exception: it is deleted once it is closed, and `guard` is dropped without waiting.
+/// The files of a deleted log are removed after `delay`. `guard` is held until `dir` has handled
+/// the request, so its drop signals completion. The log of a purged topic is an exception: it is
+/// deleted once it is closed, and `guard` is dropped without waiting.
 pub(crate) fn evict_log(
     dir: &LogDir,
     key: LogKey,
@@ -326,8 +341,9 @@ pub(crate) fn evict_log(
     let Some((handling, why)) = eviction.decide_handling() else {
         return;
     };
-    // `report` logs the removal, for which it needs the partition's `LogState`. Let the I/O thread look that state up, because the lookup
-    // takes a lock that can be held for a long time if the disk hangs.
+    // `report` logs the removal, for which it needs the partition's `LogState`. Let the I/O thread
+    // look that state up, because the lookup takes a lock that can be held for a long time if the
+    // disk hangs.
     let open = log.as_ref().map(|log| (log.log_start(), log.log_end()));
     let path = dir.path().to_owned();
     let partition = key.partition;

@@ -1,7 +1,9 @@
-//! Handles damage to a replica's log. The driver *salvages* a damaged segment by copying its intact batches, which leaves *holes* (ranges
-//! of missing offsets). It *patches* the holes with another replica's records, and publishes the remaining damage.
+//! Handles damage to a replica's log. The driver *salvages* a damaged segment by copying its intact
+//! batches, which leaves *holes* (ranges of missing offsets). It *patches* the holes with another
+//! replica's records, and publishes the remaining damage.
 //!
-//! During a repair the log is closed, as it is for a move between directories. Readers use its last view, and writes wait.
+//! During a repair the log is closed, as it is for a move between directories. Readers use its last
+//! view, and writes wait.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -19,14 +21,14 @@ use super::super::repair::{DamageState, Lent, Need, TailRefetchState, merge_adja
 use super::remove::RemovalError;
 use super::{Driver, Log};
 
-/// How long a leader with a damaged segment waits for the controller to elect another leader. After this time, the damaged leader closes
-/// its log for the repair anyway.
+/// How long a leader with a damaged segment waits for the controller to elect another leader. After
+/// this time, the damaged leader closes its log for the repair anyway.
 const DAMAGED_LEADER_HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before retrying a failed rewrite of a damaged segment, for example on a full disk.
 const SALVAGE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// If a follower's log starts after the leader's log, the follower waits this long for the leader to advance its log start too. After
-/// this time, the follower copies the missing records.
+/// If a follower's log starts after the leader's log, the follower waits this long for the leader
+/// to advance its log start too. After this time, the follower copies the missing records.
 const LOG_START_MISMATCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request for a repair, with the channel for its result.
@@ -47,14 +49,16 @@ pub(crate) enum RepairRequest {
 #[derive(Debug, Default)]
 pub(super) struct DamageTracker {
     pub(super) state: DamageState,
-    /// Whether the published copy of `state` may be out of date, because `state` or the log may have changed since.
+    /// Whether the published copy of `state` may be out of date, because `state` or the log may
+    /// have changed since.
     pub(super) is_stale: bool,
     suspect_since: Option<MonoMillis>,
     /// When this follower first found that its log starts after its leader's.
     pub(super) starts_after_leader_since: Option<MonoMillis>,
     no_salvage_before: MonoMillis,
-    /// If this follower's log starts later than the leader's, the follower lowers its log start offset and copies the missing records.
-    /// This field then holds the old log start offset. It is reset to zero when the copy is complete.
+    /// If this follower's log starts later than the leader's, the follower lowers its log start
+    /// offset and copies the missing records. This field then holds the old log start offset. It is
+    /// reset to zero when the copy is complete.
     recopy_below: Offset,
     running: Option<RepairRequest>,
 }
@@ -71,7 +75,8 @@ impl DamageTracker {
 }
 
 impl Driver {
-    /// Starts any repair that is due, and publishes the replica's damage state. Runs after each turn.
+    /// Starts any repair that is due, and publishes the replica's damage state. Runs after each
+    /// turn.
     pub(super) fn handle_damage(&mut self, now: MonoMillis) {
         if !self.damage.is_stale && !self.damage.state.has_damage() {
             return;
@@ -82,8 +87,9 @@ impl Driver {
         } else if let Some(hole) = self.lost_range_at_log_end()
             && let Some(follower) = self.core.follower()
         {
-            // The missing range is at the end of the log, so truncate the log there and let ordinary replication fetch the records again.
-            // This way, the replication throttles apply and no file is rewritten.
+            // The missing range is at the end of the log, so truncate the log there and let
+            // ordinary replication fetch the records again. This way, the replication throttles
+            // apply and no file is rewritten.
             let leader_epoch = follower.metadata().leader_epoch;
             let former_end = hole.end;
             if !matches!(
@@ -167,7 +173,8 @@ impl Driver {
         }
     }
 
-    /// Returns the contiguous range of offsets that damage has removed from the end of the log, if there is such a range.
+    /// Returns the contiguous range of offsets that damage has removed from the end of the log, if
+    /// there is such a range.
     pub(super) fn lost_range_at_log_end(&self) -> Option<Range<Offset>> {
         let Log::Open(log) = &self.log else {
             return None;
@@ -180,9 +187,9 @@ impl Driver {
     /// Starts salvaging the damaged segments, once the log may be closed.
     fn salvage_if_due(&mut self, now: MonoMillis) {
         let since = *self.damage.suspect_since.get_or_insert(now);
-        // The repair closes the log, so a leader first waits for the controller to elect another leader. Further waiting is pointless once
-        // the metadata mark this replica as damaged: if the controller could elect another leader, it would have done so in that same
-        // change.
+        // The repair closes the log, so a leader first waits for the controller to elect another
+        // leader. Further waiting is pointless once the metadata mark this replica as damaged: if
+        // the controller could elect another leader, it would have done so in that same change.
         let is_noted = self
             .replica
             .upgrade()
@@ -195,11 +202,13 @@ impl Driver {
         }
     }
 
-    /// Handles a follower that has deleted records which its leader still retains. Once this has lasted for `LOG_START_MISMATCH_TIMEOUT`,
-    /// lowers the follower's log start to the leader's, `start`. The repair then copies the missing records from another replica.
+    /// Handles a follower that has deleted records which its leader still retains. Once this has
+    /// lasted for `LOG_START_MISMATCH_TIMEOUT`, lowers the follower's log start to the leader's,
+    /// `start`. The repair then copies the missing records from another replica.
     pub(super) fn lower_log_start_if_due(&mut self, now: MonoMillis, start: Offset) {
-        // This function must be called repeatedly until the timeout has passed, even if the partition is idle. So clear `aligned`:
-        // while a log is not confirmed to match the leader's log, the fetcher keeps delivering responses for it.
+        // This function must be called repeatedly until the timeout has passed, even if the
+        // partition is idle. So clear `aligned`: while a log is not confirmed to match the leader's
+        // log, the fetcher keeps delivering responses for it.
         (self.damage.state.aligned, self.damage.is_stale) = (None, true);
         let end = self.log_bounds().start;
         self.damage.recopy_below = self.damage.recopy_below.max(end);
@@ -265,7 +274,8 @@ impl Driver {
         }
     }
 
-    /// Hands the log to its data directory, which repairs it in the background. Returns false if the log is not open.
+    /// Hands the log to its data directory, which repairs it in the background. Returns false if
+    /// the log is not open.
     pub(super) fn begin_repair(&mut self, repair: Repair) -> bool {
         let (Log::Open(log), Some(replica)) = (&self.log, self.replica.upgrade()) else {
             return false;

@@ -1,7 +1,7 @@
 //! Applies the rules and requests of tiered storage to a partition's local log.
 //!
-//! Invariant T4: a replica leads only if its local log continues the log in the object store (the *remote log*) without a gap or a
-//! divergence. Uploaded records therefore survive every election.
+//! Invariant T4: a replica leads only if its local log continues the log in the object store (the
+//! *remote log*) without a gap or a divergence. Uploaded records therefore survive every election.
 
 use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
@@ -33,9 +33,9 @@ impl Driver {
         }
     }
 
-    /// Checks, before the replica becomes the leader, that its local log continues the log in tiered storage (invariant T4). If the local
-    /// log ends too early or has diverged, it is emptied and restarts at the remote log's end. Returns false if the replica cannot lead
-    /// yet.
+    /// Checks, before the replica becomes the leader, that its local log continues the log in
+    /// tiered storage (invariant T4). If the local log ends too early or has diverged, it is
+    /// emptied and restarts at the remote log's end. Returns false if the replica cannot lead yet.
     pub(super) fn ensure_log_continues_remote_log(&mut self, now: MonoMillis) -> bool {
         let (Some(floor), Some(AssignedRole::Lead(_))) =
             (self.core.remote_log_end(), &self.pending_role)
@@ -59,15 +59,16 @@ impl Driver {
         )
     }
 
-    /// Whether the replica is to become the leader, but is still waiting for [`Self::ensure_log_continues_remote_log`] to succeed.
+    /// Whether the replica is to become the leader, but is still waiting for
+    /// [`Self::ensure_log_continues_remote_log`] to succeed.
     pub(super) fn awaits_remote_log_check(&self) -> bool {
         self.pending_role.is_some() && matches!(self.log, Log::Open(_) | Log::Unwritten(_))
     }
 
     /// Runs after each turn, and does two things:
     ///
-    /// - Gives the local log `earlier_producers`, the producer state of records in the object store. This waits until the local log
-    ///   starts after those records.
+    /// - Gives the local log `earlier_producers`, the producer state of records in the object
+    ///   store. This waits until the local log starts after those records.
     /// - Retries a role change that is waiting for `ensure_log_continues_remote_log`.
     pub(super) fn resume_tiered_work(&mut self, now: MonoMillis) {
         if let Log::Open(log) = &mut self.log

@@ -1,7 +1,8 @@
-//! The bounded queues of requests that wait for a partition's log to open, for its disk to catch up, or for a handover to end. Requests
-//! keep their order.
+//! The bounded queues of requests that wait for a partition's log to open, for its disk to catch
+//! up, or for a handover to end. Requests keep their order.
 //!
-//! A request that times out in a queue is never carried out, because the client's retry would then duplicate it.
+//! A request that times out in a queue is never carried out, because the client's retry would then
+//! duplicate it.
 
 use std::collections::VecDeque;
 
@@ -22,7 +23,8 @@ pub(super) struct WaitingRequests {
     next_deadline: Option<MonoMillis>,
     /// Whether a `Resume` event is already queued.
     is_resuming: bool,
-    /// Whether the oldest request waits because the log cannot roll another segment until its disk has caught up.
+    /// Whether the oldest request waits because the log cannot roll another segment until its disk
+    /// has caught up.
     is_waiting_for_disk: bool,
 }
 
@@ -32,13 +34,15 @@ impl WaitingRequests {
         self.requests.len() < self.limits.request_count && self.bytes < self.limits.request_bytes
     }
 
-    /// Queues a request, and times out the requests whose deadlines have passed. That may include the new request.
+    /// Queues a request, and times out the requests whose deadlines have passed. That may include
+    /// the new request.
     pub(super) fn add(&mut self, now: MonoMillis, request: Request) {
         self.expire(now);
         self.push_or_time_out(now, request);
     }
 
-    /// Puts the requests in `earlier` back at the front of the queue, because they must wait for the disk to catch up.
+    /// Puts the requests in `earlier` back at the front of the queue, because they must wait for
+    /// the disk to catch up.
     pub(super) fn requeue_at_front(&mut self, now: MonoMillis, earlier: Vec<Request>) {
         self.is_waiting_for_disk = true;
         self.prepend(now, earlier);
@@ -78,8 +82,9 @@ impl WaitingRequests {
 
     /// Removes and returns the oldest requests, until their total size reaches `turn_bytes`.
     ///
-    /// Stops early if a request of another kind follows a produce request. If the disk is slow, the produce request may be put back
-    /// into this queue, and the other request would then overtake it.
+    /// Stops early if a request of another kind follows a produce request. If the disk is slow, the
+    /// produce request may be put back into this queue, and the other request would then overtake
+    /// it.
     fn take_oldest(&mut self, now: MonoMillis) -> Vec<Request> {
         self.expire(now);
         let mut turn = Vec::new();
@@ -90,7 +95,8 @@ impl WaitingRequests {
                 .requests
                 .pop_front_if(|next| is_batch(next) || !turn.last().is_some_and(is_batch))
         {
-            // An empty request counts as one byte, so that `turn_bytes` also limits the number of requests.
+            // An empty request counts as one byte, so that `turn_bytes` also limits the number of
+            // requests.
             bytes += request.size().max(1);
             self.bytes -= request.size();
             turn.push(request);
@@ -100,7 +106,8 @@ impl WaitingRequests {
 }
 
 impl Driver {
-    /// Whether a request has to wait for a handover. The leader could not answer it after the change, and its retry would repeat it.
+    /// Whether a request has to wait for a handover. The leader could not answer it after the
+    /// change, and its retry would repeat it.
     pub(super) fn must_hold(&self, now: MonoMillis, request: &Request) -> bool {
         (self.held.is_some() || self.core.is_draining(now)) && request.is_repeated_by_retry()
     }
@@ -112,7 +119,8 @@ impl Driver {
         }
     }
 
-    /// Whether writes wait, before or after their append. A log that is being recovered is reported as such instead.
+    /// Whether writes wait, before or after their append. A log that is being recovered is reported
+    /// as such instead.
     pub(super) fn has_waiting_writes(&self) -> bool {
         let is_queued = !self.waiting.requests.is_empty() && !matches!(self.log, Log::Recovering);
         is_queued || self.core.has_waiting_writes()
@@ -132,8 +140,8 @@ impl Driver {
         self.log.blocks_requests() || !self.waiting.requests.is_empty()
     }
 
-    /// Whether the waiting requests cannot be processed yet. Only a leader holds requests back for a slow disk. Any other replica is going
-    /// to refuse them, and can do so at once.
+    /// Whether the waiting requests cannot be processed yet. Only a leader holds requests back for
+    /// a slow disk. Any other replica is going to refuse them, and can do so at once.
     fn is_queue_blocked(&self) -> bool {
         match &self.log {
             Log::Open(log) => {
@@ -143,8 +151,9 @@ impl Driver {
         }
     }
 
-    /// Queues a `Resume` event if the waiting requests can now proceed. The requests do not run at once, because the current thread may be
-    /// the I/O thread that opened the log, which has other partitions to serve.
+    /// Queues a `Resume` event if the waiting requests can now proceed. The requests do not run at
+    /// once, because the current thread may be the I/O thread that opened the log, which has other
+    /// partitions to serve.
     pub(super) fn queue_resume_if_unblocked(&mut self) {
         let is_due = !self.waiting.requests.is_empty() && !self.is_queue_blocked();
         if is_due

@@ -10,7 +10,8 @@ const HOUR_MS: i64 = 3_600_000;
 const LAG_MAX_MS: u64 = 600_000;
 
 impl TestBroker {
-    /// Runs the periodic work `chore` on the replicas for which it is due, and returns the number of those replicas.
+    /// Runs the periodic work `chore` on the replicas for which it is due, and returns the number
+    /// of those replicas.
     fn run_periodic_work(&self, chore: Chore) -> usize {
         let due = self.replicas.take_due(chore);
         for replica in &due {
@@ -38,7 +39,8 @@ impl TestBroker {
         self.clock.advance_monotonic(Duration::from_millis(millis));
     }
 
-    /// Appends a batch. The timeout is long, so that the request does not expire when a test has advanced the clocks.
+    /// Appends a batch. The timeout is long, so that the request does not expire when a test has
+    /// advanced the clocks.
     fn append_batch(&self, batch: &[u8]) {
         let part = self.produce_bytes(Acks::Leader, Duration::from_hours(9), batch);
         self.run_io();
@@ -100,7 +102,8 @@ fn an_idle_partition_runs_no_periodic_tasks_and_notifies_no_watchers() {
     let world = TestBroker::with_follower(&[LOCAL_BROKER, FOLLOWER], &[]);
     world.append_batch(&batch(1, 10));
     world.catch_up_follower();
-    // Advance the clock and run the I/O, so that the record is flushed before the test starts watching for changes.
+    // Advance the clock and run the I/O, so that the record is flushed before the test starts
+    // watching for changes.
     world.advance_monotonic_clock(LAG_MAX_MS);
     world.run_io();
     let seen = Arc::new(RecordedViewChanges::default());
@@ -115,8 +118,9 @@ fn an_idle_partition_runs_no_periodic_tasks_and_notifies_no_watchers() {
     assert_eq!(*seen.0.lock(), []);
 }
 
-/// After each event in this test, the leader needs to see the follower's next fetch. The leader must therefore publish a new `View`,
-/// because the follower's fetch session skips an idle partition until that happens.
+/// After each event in this test, the leader needs to see the follower's next fetch. The leader
+/// must therefore publish a new `View`, because the follower's fetch session skips an idle
+/// partition until that happens.
 #[test]
 fn events_that_invalidate_a_followers_last_fetch_republish_the_view() {
     let world = TestBroker::with_follower(&[LOCAL_BROKER, FOLLOWER], &[]);
@@ -162,7 +166,8 @@ fn lag_on_an_idle_partition_counts_from_the_last_fetch_of_any_partition() {
     world.advance_monotonic_clock(LAG_MAX_MS / 2);
     world.append_batch(&batch(1, 10));
     assert!(!world.isr_check_shrinks());
-    // A follower that is behind in this partition does not stay in sync by fetching other partitions.
+    // A follower that is behind in this partition does not stay in sync by fetching other
+    // partitions.
     world.advance_monotonic_clock(LAG_MAX_MS / 2 + 1);
     world.replicas.heard_from(FOLLOWER);
     world.append_batch(&batch(1, 10));
@@ -328,7 +333,8 @@ fn keyed_batch(mut builder: BatchBuilder) -> Vec<u8> {
     builder.build().unwrap()
 }
 
-/// Invariant R12: after a failover, a follower's log may start later than the new leader's, because of the previous leader's retention.
+/// Invariant R12: after a failover, a follower's log may start later than the new leader's, because
+/// of the previous leader's retention.
 #[test]
 fn a_leader_adopts_a_followers_log_start_only_if_the_records_below_have_expired() {
     for (limit, start) in [

@@ -2,11 +2,12 @@
 
 use super::*;
 
-/// A log limits the number of rolled segments that are waiting to be flushed. With one batch per segment, this many batches exceed
-/// that limit.
+/// A log limits the number of rolled segments that are waiting to be flushed. With one batch per
+/// segment, this many batches exceed that limit.
 const BATCHES_TO_EXCEED_ROLL_BACKLOG: usize = 100;
 
-/// Advances the wall clock by more than `segment.ms` before each batch. The pending I/O is not run, so no rolled segment is flushed.
+/// Advances the wall clock by more than `segment.ms` before each batch. The pending I/O is not run,
+/// so no rolled segment is flushed.
 fn produce_one_batch_per_segment(world: &TestBroker, wait: Duration) -> Vec<usize> {
     let produce = |_| {
         world.clock.wall.fetch_add(2000, Ordering::Relaxed);
@@ -22,7 +23,8 @@ fn broker_with_one_second_segments() -> TestBroker {
     ])
 }
 
-/// Regression: when too many rolled segments awaited their flush, producers got `KAFKA_STORAGE_ERROR` although the disk was healthy.
+/// Regression: when too many rolled segments awaited their flush, producers got
+/// `KAFKA_STORAGE_ERROR` although the disk was healthy.
 #[test]
 fn batches_wait_in_order_until_the_disk_has_caught_up() {
     let world = broker_with_one_second_segments();

@@ -1,4 +1,5 @@
-//! Tests how a replica handles two situations: its own log is damaged, or its leader lacks committed records.
+//! Tests how a replica handles two situations: its own log is damaged, or its leader lacks
+//! committed records.
 
 use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST};
 use ottla_metadata::record::REPAIR_SINCE;
@@ -77,7 +78,8 @@ impl TestBroker {
             .collect()
     }
 
-    /// Makes this broker a follower, corrupts the batch at `offset`, and lets a scrub detect that. Returns the batch's original bytes.
+    /// Makes this broker a follower, corrupts the batch at `offset`, and lets a scrub detect that.
+    /// Returns the batch's original bytes.
     fn damage_as_follower(&self, offset: u32) -> bytes::Bytes {
         let need = Need {
             leader_epoch: LeaderEpoch::ZERO,
@@ -119,8 +121,8 @@ fn empty_fetch_response() -> Answer {
     }
 }
 
-/// Invariant R8: a follower does not repair damaged records from another replica until a fetch has confirmed that the follower's log
-/// has not diverged from the leader's.
+/// Invariant R8: a follower does not repair damaged records from another replica until a fetch has
+/// confirmed that the follower's log has not diverged from the leader's.
 #[test]
 fn r8_a_follower_is_repaired_only_after_its_leader_finds_no_divergence() {
     let world = TestBroker::with_three_records();
@@ -171,7 +173,8 @@ fn a_damaged_log_end_is_truncated_only_once_the_replica_cannot_be_elected() {
         Some(DIRECTORY_DAMAGED)
     );
     // The replica must be reported as damaged until it has fetched the truncated record again.
-    // Regression: a delayed fetch from before the truncation got the replica into the ISR without that record.
+    // Regression: a delayed fetch from before the truncation got the replica into the ISR without
+    // that record.
     world.apply_fetch_response(empty_fetch_response());
     assert_eq!(
         world.replicas.lies_in(replica_key()),
@@ -240,7 +243,8 @@ fn invariant_violations(world: &TestBroker) -> Vec<String> {
     broken.into_iter().map(|(_, text)| text).collect()
 }
 
-/// Returns a broker whose log has a record of leader epoch 7, but whose metadata say that the current leader epoch is 0.
+/// Returns a broker whose log has a record of leader epoch 7, but whose metadata say that the
+/// current leader epoch is 0.
 fn broker_with_log_epoch_above_metadata() -> TestBroker {
     let mut world = TestBroker::with_open_log(&[]);
     world.leader_epoch = 7;

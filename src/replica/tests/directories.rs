@@ -1,4 +1,5 @@
-//! Tests with several data directories: where logs may be created, and which directories are reported to the controller.
+//! Tests with several data directories: where logs may be created, and which directories are
+//! reported to the controller.
 
 use std::collections::BTreeSet;
 
@@ -106,7 +107,8 @@ impl TwoDiskBroker {
         }
     }
 
-    /// Sends a record, so that the replica tries to create its log. A leader gets a produce request, and a follower a fetch response.
+    /// Sends a record, so that the replica tries to create its log. A leader gets a produce
+    /// request, and a follower a fetch response.
     fn send_record(&self, replica: &Arc<Replica>) {
         self.open_log(replica);
         let batch = batch(1, 10);
@@ -150,7 +152,8 @@ impl TwoDiskBroker {
         self.run_io();
     }
 
-    /// Takes the replicas that are due to be reported to the controller, each with the directory to report.
+    /// Takes the replicas that are due to be reported to the controller, each with the directory to
+    /// report.
     fn take_directory_reports(&self) -> Vec<(ReplicaKey, Option<DirectoryId>)> {
         let keys = self.replicas.in_doubt().take().into_iter();
         keys.map(|key| (key, self.replicas.lies_in(key))).collect()
@@ -226,7 +229,8 @@ fn a_restarted_broker_reports_a_logs_actual_directory_if_the_metadata_differ() {
     }
 }
 
-/// If a replica's log may be in a failed directory, no new log is created. The empty log would be mistaken for the real log.
+/// If a replica's log may be in a failed directory, no new log is created. The empty log would be
+/// mistaken for the real log.
 #[test]
 fn no_log_is_created_if_the_replicas_old_log_may_be_in_a_failed_directory() {
     let pair = TwoDiskBroker::new();
@@ -248,7 +252,8 @@ fn no_log_is_created_if_the_replicas_old_log_may_be_in_a_failed_directory() {
     assert!(pair.has_log(1, partition_key(3)));
 }
 
-/// Regression: if no directory was usable for a moment, a new replica stayed offline until the broker restarted.
+/// Regression: if no directory was usable for a moment, a new replica stayed offline until the
+/// broker restarted.
 #[test]
 fn a_new_log_is_created_once_a_directory_becomes_usable() {
     let pair = TwoDiskBroker::new();
@@ -264,15 +269,17 @@ fn a_new_log_is_created_once_a_directory_becomes_usable() {
     new.allow_open_retry_at(MonoMillis::from_millis(0));
     pair.send_record(&new);
     assert!(pair.has_log(1, partition_key(1)));
-    // A replica whose directory is `DIRECTORY_LOST` must go offline instead of waiting, because its log may be in the failed directory.
+    // A replica whose directory is `DIRECTORY_LOST` must go offline instead of waiting, because its
+    // log may be in the failed directory.
     pair.replicas.set_hanging([pair.dir_id(1)].into());
     let unknown = pair.apply_metadata(partition_key(2), LOCAL_BROKER, DIRECTORY_LOST);
     pair.send_record(&unknown);
     assert!(is_offline(&unknown));
 }
 
-/// The metadata mark the replica's log as lost. None of the broker's directories has failed, so the log is not on a disk that could come
-/// back later. A follower may therefore start a new log and fetch the leader's records.
+/// The metadata mark the replica's log as lost. None of the broker's directories has failed, so the
+/// log is not on a disk that could come back later. A follower may therefore start a new log and
+/// fetch the leader's records.
 #[test]
 fn a_lost_log_is_recreated_by_a_follower_but_not_by_a_leader() {
     let pair = TwoDiskBroker::new();
@@ -290,7 +297,8 @@ fn a_lost_log_is_recreated_by_a_follower_but_not_by_a_leader() {
     assert!(matches!(**leader.view(), View::Closed));
 }
 
-/// Regression: a log that could not be opened was not reported to the controller, so its broker kept the leadership.
+/// Regression: a log that could not be opened was not reported to the controller, so its broker
+/// kept the leadership.
 #[test]
 fn a_log_that_cannot_be_opened_is_reported_as_lost() {
     let pair = TwoDiskBroker::new();
@@ -337,8 +345,8 @@ fn replicas_are_reported_as_lost_while_their_directory_hangs() {
     assert_eq!(pair.take_directory_reports(), all(pair.dir_id(0)));
 }
 
-/// Regression: while a disk was missing, its replicas continued in another directory. When the disk returned, the broker opened the
-/// outdated copies on that disk.
+/// Regression: while a disk was missing, its replicas continued in another directory. When the disk
+/// returned, the broker opened the outdated copies on that disk.
 #[test]
 fn a_log_found_in_two_directories_opens_in_the_assigned_directory() {
     let pair = TwoDiskBroker::new();

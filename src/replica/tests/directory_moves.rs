@@ -1,4 +1,5 @@
-//! Tests that move a replica between two data directories of one broker. The directories have real I/O threads.
+//! Tests that move a replica between two data directories of one broker. The directories have real
+//! I/O threads.
 
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::thread::JoinHandle;
@@ -94,8 +95,8 @@ impl TwoDiskBroker {
             .unwrap()
     }
 
-    /// Plays the controller's part in a move: if the broker has a new directory to report for the replica, puts that directory into the
-    /// metadata. Returns whether all moves have finished.
+    /// Plays the controller's part in a move: if the broker has a new directory to report for the
+    /// replica, puts that directory into the metadata. Returns whether all moves have finished.
     fn advance_moves(&self) -> bool {
         if self.replicas.in_doubt().take().contains(&replica_key()) {
             self.become_leader_in_directory(self.replicas.lies_in(replica_key()).unwrap());
@@ -195,7 +196,8 @@ fn writes_succeed_while_a_replica_moves_between_directories() {
             .move_to_directory(replica_key(), pair.dir_id(to))
             .unwrap();
         while replica.directory() != Some(pair.dir_id(to)) {
-            // Send several requests at once, so that some are likely to arrive while the replica switches directories.
+            // Send several requests at once, so that some are likely to arrive while the replica
+            // switches directories.
             let told: Vec<_> = (0..5).map(|_| produce(&replica, 500)).collect();
             for told in told {
                 let mut at = None;
@@ -291,8 +293,9 @@ fn a_move_applies_to_a_replica_that_is_empty_or_not_yet_created() {
     pair.stop();
 }
 
-/// The old log must stay until the metadata name the new directory. Otherwise a crash that loses the new disk would leave the metadata
-/// naming a directory without the log, and an empty replica would lead.
+/// The old log must stay until the metadata name the new directory. Otherwise a crash that loses
+/// the new disk would leave the metadata naming a directory without the log, and an empty replica
+/// would lead.
 #[test]
 fn the_old_log_stays_and_nothing_is_written_until_the_metadata_names_the_new_directory() {
     let pair = TwoDiskBroker::start_on_disks([SimDisk::new(), SimDisk::new()]);
@@ -331,8 +334,9 @@ fn a_move_to_a_disk_with_too_little_space_is_abandoned_before_the_disk_fills() {
     pair.stop();
 }
 
-/// Regression: a move's destination directory was marked as failed, but the move did not notice, because its writes still succeeded.
-/// The move therefore finished, and deleted the log in the healthy source directory.
+/// Regression: a move's destination directory was marked as failed, but the move did not notice,
+/// because its writes still succeeded. The move therefore finished, and deleted the log in the
+/// healthy source directory.
 #[test]
 fn a_directory_that_fails_during_the_copy_does_not_get_the_log() {
     let pair = TwoDiskBroker::start_on_disks([SimDisk::new(), SimDisk::new()]);

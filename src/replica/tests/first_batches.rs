@@ -1,4 +1,5 @@
-//! Tests that a producer's second batch cannot overtake its first, however the first has failed in the replica.
+//! Tests that a producer's second batch cannot overtake its first, however the first has failed in
+//! the replica.
 
 use super::*;
 
@@ -89,7 +90,8 @@ fn a_batch_that_finds_too_few_replicas_twice_is_not_overtaken() {
     }
 }
 
-/// During a stall, two copies of the second batch can queue up while both attempts of the first batch find the queue full.
+/// During a stall, two copies of the second batch can queue up while both attempts of the first
+/// batch find the queue full.
 #[test]
 fn a_copy_that_has_timed_out_does_not_count_as_the_first_attempt() {
     let world = TestBroker::with_open_log(&[]);

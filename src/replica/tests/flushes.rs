@@ -4,7 +4,8 @@ use super::*;
 
 const DURABLE: [(&str, &str); 1] = [("flush.on.ack", "true")];
 
-/// Runs the directory's I/O while the replica's lock is held, so that the resulting events have to queue.
+/// Runs the directory's I/O while the replica's lock is held, so that the resulting events have to
+/// queue.
 #[derive(Debug)]
 struct FlushingAsker {
     dir: Arc<LogDir>,
@@ -19,8 +20,8 @@ impl Asker for FlushingAsker {
     }
 }
 
-/// The end of a move began a new epoch between a flush and its event. The leader took that flush to be still pending, and requested
-/// no other.
+/// The end of a move began a new epoch between a flush and its event. The leader took that flush to
+/// be still pending, and requested no other.
 #[test]
 fn a_new_epoch_between_a_flush_and_its_event_stops_no_writes() {
     let world = TestBroker::with_open_log(&DURABLE);

@@ -13,7 +13,8 @@ fn consenting_leader() -> TestBroker {
     world
 }
 
-/// The leader appended and replicated such a write, and then refused it. The client's retry stored it twice.
+/// The leader appended and replicated such a write, and then refused it. The client's retry stored
+/// it twice.
 #[test]
 fn a_write_without_idempotence_is_not_appended_and_is_refused_after_the_change() {
     for acks in [Acks::Leader, Acks::All] {

@@ -1,4 +1,5 @@
-//! Writes a valid Avro schema with one spelling of each name and one order of the standard attributes.
+//! Writes a valid Avro schema with one spelling of each name and one order of the standard
+//! attributes.
 
 use std::collections::BTreeSet;
 
@@ -122,7 +123,8 @@ fn arrange(members: &mut Map<String, Value>, standard: &[&str], sorted: bool) {
     members.append(&mut custom);
 }
 
-/// The spelling of a use. A type such as `shop.long` keeps its namespace, because `long` is the primitive type.
+/// The spelling of a use. A type such as `shop.long` keeps its namespace, because `long` is the
+/// primitive type.
 fn used<'a>(name: &'a str, enclosing: &str) -> &'a str {
     let short = relative(name, enclosing);
     if primitive(short).is_some() {

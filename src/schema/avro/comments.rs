@@ -1,10 +1,12 @@
-//! Java's Avro parser allows `//` and `/* */` comments, and many `.avsc` files start with a licence in one.
+//! Java's Avro parser allows `//` and `/* */` comments, and many `.avsc` files start with a licence
+//! in one.
 
 use std::borrow::Cow;
 
 use crate::digits::string_length;
 
-/// Replaces each comment with spaces, so that errors keep their line and column. An unclosed comment stays, and is invalid JSON.
+/// Replaces each comment with spaces, so that errors keep their line and column. An unclosed
+/// comment stays, and is invalid JSON.
 pub(super) fn blank(text: &str) -> Cow<'_, str> {
     let mut blanked = String::new();
     let mut copied = 0;

@@ -1,6 +1,7 @@
 //! Avro's schema resolution, with the verdicts of the Java library's `SchemaCompatibility`.
 //!
-//! That class relies on Java's parser to reject a default that does not fit its type. Here such a default does not count.
+//! That class relies on Java's parser to reject a default that does not fit its type. Here such a
+//! default does not count.
 
 use std::collections::HashMap;
 
@@ -99,7 +100,8 @@ impl Sides<'_> {
         if !check.spend_on(&writer.name) {
             return;
         }
-        // Thousands of branches can have one short name, so the branch with the same full name goes first.
+        // Thousands of branches can have one short name, so the branch with the same full name goes
+        // first.
         let namesake = branches.get(&writer.name).copied();
         let likeliest = namesake
             .filter(|&branch| corresponds(&self.reader[branch], writer))

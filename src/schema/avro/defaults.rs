@@ -1,4 +1,5 @@
-//! What the default of a field means. A schema may have any default, because some connectors register unusable ones.
+//! What the default of a field means. A schema may have any default, because some connectors
+//! register unusable ones.
 
 use serde_json::Value;
 
@@ -90,7 +91,8 @@ impl DefaultChecker<'_> {
     }
 }
 
-/// Gives each floating-point number one spelling, such as `0.0` for `0`. Confluent's normalized text has that spelling.
+/// Gives each floating-point number one spelling, such as `0.0` for `0`. Confluent's normalized
+/// text has that spelling.
 pub(super) fn respell(types: &[Type], id: usize, value: &mut Value) {
     match (&types[id].kind, &mut *value) {
         (Kind::Float, Value::Number(number)) => {

@@ -21,7 +21,8 @@ impl Avro {
         self.encode_as(value, digits, false, doubt)
     }
 
-    /// Encodes a value that is in the JSON encoding of Avro's specification, which rounds floating-point numbers.
+    /// Encodes a value that is in the JSON encoding of Avro's specification, which rounds
+    /// floating-point numbers.
     pub(crate) fn encode_standard(
         &self,
         value: &Value,
@@ -63,7 +64,8 @@ struct Encoder<'a> {
     budget: Budget,
     /// A default has one character for each byte, and its unions are never tagged.
     in_default: bool,
-    /// The whole value has its bytes in the form of a default, and its floating-point numbers may be rounded.
+    /// The whole value has its bytes in the form of a default, and its floating-point numbers may
+    /// be rounded.
     is_standard: bool,
     /// A warning about the first number that is an unlikely date or time.
     doubt: &'a mut Option<String>,
@@ -280,7 +282,8 @@ impl Encoder<'_> {
         self.budget.spend(branches.len())?;
         let types = self.types;
         let in_default = self.in_default;
-        // A number goes to the branch that keeps most of it, and null is no candidate for other values.
+        // A number goes to the branch that keeps most of it, and null is no candidate for other
+        // values.
         let rank = |index: usize| match types[branches[index]].kind {
             Kind::Null if !value.is_null() => None,
             _ if in_default => Some(0),
@@ -320,7 +323,8 @@ fn character_bytes(value: &Value) -> Result<Vec<u8>, RecordError> {
         .ok_or_else(|| RecordError::expected("bytes", value))
 }
 
-/// Reads the bytes of a decimal, unless they are more likely an amount in quotes, or have more digits than `precision`.
+/// Reads the bytes of a decimal, unless they are more likely an amount in quotes, or have more
+/// digits than `precision`.
 fn decimal_bytes(value: &Value, precision: Option<usize>) -> Result<Vec<u8>, RecordError> {
     const ADVICE: &str =
         "a string is read as the decimal's bytes, so write an amount without quotes";
@@ -343,7 +347,8 @@ fn decimal_bytes(value: &Value, precision: Option<usize>) -> Result<Vec<u8>, Rec
     Ok(bytes)
 }
 
-/// Whether the text is a number, and so long that fewer than one in a million byte strings of its length are like it.
+/// Whether the text is a number, and so long that fewer than one in a million byte strings of its
+/// length are like it.
 fn is_quoted_amount(text: &str) -> bool {
     let length_min = if text.contains('.') { 4 } else { 5 };
     let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|it| it.is_ascii_digit());

@@ -1,4 +1,5 @@
-//! Writes a schema and its references as one schema, in which each type is defined where it is first used.
+//! Writes a schema and its references as one schema, in which each type is defined where it is
+//! first used.
 
 use std::collections::HashMap;
 

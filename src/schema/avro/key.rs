@@ -1,7 +1,8 @@
-//! The key of an Avro schema: a text that is equal for a schema and for whatever Java prints for it.
+//! The key of an Avro schema: a text that is equal for a schema and for whatever Java prints for
+//! it.
 //!
-//! The key describes the table of types and not the document. It therefore does not matter how a name is spelled, where a type is
-//! defined, or whether it comes from a reference.
+//! The key describes the table of types and not the document. It therefore does not matter how a
+//! name is spelled, where a type is defined, or whether it comes from a reference.
 
 use std::collections::HashSet;
 
@@ -10,7 +11,8 @@ use serde_json::{Map, Value};
 
 use super::{Avro, Field, Kind, Type, defaults, split_name};
 
-/// Java never takes these for custom properties of a type. It drops them where they have no meaning, such as `name` on an array.
+/// Java never takes these for custom properties of a type. It drops them where they have no
+/// meaning, such as `name` on an array.
 const RESERVED: [&str; 10] = [
     "aliases",
     "doc",
@@ -25,7 +27,8 @@ const RESERVED: [&str; 10] = [
 ];
 const RESERVED_IN_FIELDS: [&str; 6] = ["aliases", "default", "doc", "name", "order", "type"];
 
-/// The attributes of a type or a field that Java keeps, although they do not affect the bytes of a record.
+/// The attributes of a type or a field that Java keeps, although they do not affect the bytes of a
+/// record.
 #[derive(Default)]
 pub(super) struct Notes {
     doc: String,
@@ -55,7 +58,8 @@ impl Notes {
     fn new(doc: Option<&Value>, mut properties: Map<String, Value>) -> Self {
         properties.sort_keys();
         Self {
-            // Java drops a `doc` that is no string, and Confluent's normalized text drops an empty one.
+            // Java drops a `doc` that is no string, and Confluent's normalized text drops an empty
+            // one.
             doc: doc.and_then(Value::as_str).unwrap_or_default().to_owned(),
             properties: Value::Object(properties).to_string(),
         }
@@ -73,7 +77,8 @@ fn custom(written: &Value, reserved: &[&str]) -> Map<String, Value> {
 }
 
 impl Avro {
-    /// One line for the root, and one for each named type that it reaches. References can chain any number of types, so lines do not nest.
+    /// One line for the root, and one for each named type that it reaches. References can chain any
+    /// number of types, so lines do not nest.
     pub(crate) fn key(&self) -> String {
         let mut walk = Walk {
             types: &self.types,
@@ -104,7 +109,8 @@ struct Walk<'a> {
     reached: IndexSet<usize>,
     /// Their names. A line refers to a type by its position here, because a name can be long.
     names: IndexSet<&'a str>,
-    /// For each use, the position of its type in `reached`. This tells different types with one name apart.
+    /// For each use, the position of its type in `reached`. This tells different types with one
+    /// name apart.
     uses: Vec<usize>,
     line: String,
 }

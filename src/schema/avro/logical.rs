@@ -1,5 +1,5 @@
-//! Avro's logical types as readable text. Unknown and invalid ones are ignored, as the specification requires, except for
-//! a decimal whose value is certain.
+//! Avro's logical types as readable text. Unknown and invalid ones are ignored, as the
+//! specification requires, except for a decimal whose value is certain.
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -12,7 +12,8 @@ pub(super) enum Logical {
     Decimal {
         precision: usize,
         scale: usize,
-        /// The specification allows this precision. Otherwise other clients treat the value as plain bytes.
+        /// The specification allows this precision. Otherwise other clients treat the value as
+        /// plain bytes.
         is_valid: bool,
     },
     Uuid,
@@ -50,7 +51,8 @@ impl Logical {
         }))
     }
 
-    /// The scale alone gives the value. Connectors copy columns such as `NUMERIC(3, 5)`, whose scale exceeds the precision.
+    /// The scale alone gives the value. Connectors copy columns such as `NUMERIC(3, 5)`, whose
+    /// scale exceeds the precision.
     fn decimal(schema: &Value) -> Option<Self> {
         let number = |value: &Value| usize::try_from(value.as_u64()?).ok();
         let precision = schema.get("precision").and_then(number);

@@ -1,7 +1,8 @@
 //! Rewrites a document so that it defines each type once, where the type is first used.
 //!
-//! Java also accepts a use before the definition and a repeated definition, and prints them in this way. The parsers of most other
-//! clients and of ottla's earlier releases accept neither, so the canonical text must not have them.
+//! Java also accepts a use before the definition and a repeated definition, and prints them in this
+//! way. The parsers of most other clients and of ottla's earlier releases accept neither, so the
+//! canonical text must not have them.
 
 use std::collections::HashMap;
 use std::ptr;
@@ -65,7 +66,8 @@ impl Writer<'_> {
             copy["name"] = absolute.into();
             return Some(copy);
         }
-        // Java rejects that dot in a use, so it appears only if the plain name would mean another type.
+        // Java rejects that dot in a use, so it appears only if the plain name would mean another
+        // type.
         let meant = full_name(name, enclosing);
         let is_hidden = meant != name && self.names.contains_key(&meant);
         Some(if is_hidden {
@@ -97,7 +99,8 @@ impl Writer<'_> {
     }
 }
 
-/// Whether a second definition repeats the first. As in Java, `doc`, aliases and an enum's default may differ, and the first one counts.
+/// Whether a second definition repeats the first. As in Java, `doc`, aliases and an enum's default
+/// may differ, and the first one counts.
 pub(super) fn repeats(types: &[Type], first: &Type, second: &Type) -> bool {
     let is_same = |one: usize, other: usize| {
         one == other || (!types[one].kind.is_named() && repeats(types, &types[one], &types[other]))

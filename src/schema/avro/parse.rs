@@ -23,7 +23,8 @@ impl Avro {
         if !table.was_reordered {
             return Ok((schema, canonical));
         }
-        // The table must be that of the canonical text: in the order of first use, and without the repeated definitions.
+        // The table must be that of the canonical text: in the order of first use, and without the
+        // repeated definitions.
         let mut reordered = imports.to_vec();
         for (import, text) in reordered.iter_mut().zip(&schema.imports) {
             import.text = text;
@@ -188,7 +189,8 @@ impl<'a> Parser<'a> {
         Ok(self.types.len() - 1)
     }
 
-    /// Resolves a use of a named type. As in Java, a name that is not yet known means a later definition in the enclosing namespace.
+    /// Resolves a use of a named type. As in Java, a name that is not yet known means a later
+    /// definition in the enclosing namespace.
     fn used(&mut self, name: &str, value: &'a Value, space: &str) -> usize {
         let full = full_name(name, space);
         let known = self.names.get(&full).or_else(|| self.names.get(name));
@@ -204,7 +206,8 @@ impl<'a> Parser<'a> {
         id
     }
 
-    /// Enters a named type before its definition has been read, so that other types and its own fields can refer to it.
+    /// Enters a named type before its definition has been read, so that other types and its own
+    /// fields can refer to it.
     fn reserve(&mut self, name: &str) -> usize {
         self.types.push(Type {
             kind: Kind::Null,

@@ -13,13 +13,13 @@ use super::{Avro, Kind, Type};
 use crate::RecordError;
 use crate::limits::{Budget, DECODED_BYTES_MAX, RECORD_NESTING_MAX};
 
-/// The library takes up to 56 KiB of stack for each level of a record, and optimisation helps little.
-/// This many levels fit on the caller's stack.
+/// The library takes up to 56 KiB of stack for each level of a record, and optimisation helps
+/// little. This many levels fit on the caller's stack.
 const SHALLOW_LEVELS: usize = 16;
 const LARGE_STACK_BYTES: usize = 16 << 20;
 
-/// The types as the library needs them. They have no real type names, defaults or logical types, because
-/// the library rejects some that Java accepts.
+/// The types as the library needs them. They have no real type names, defaults or logical types,
+/// because the library rejects some that Java accepts.
 pub(super) struct Layout {
     definitions: Vec<Schema>,
     root: Schema,

@@ -112,7 +112,8 @@ impl Sides<'_> {
         }
     }
 
-    /// Whether one alternative of the reader, or one constraint of the writer, matches the whole other side.
+    /// Whether one alternative of the reader, or one constraint of the writer, matches the whole
+    /// other side.
     fn one_branch_suffices(&self, check: &mut Comparison, read: usize, written: usize) -> bool {
         if let Rule::Combined(Combination::Any | Combination::One, branches) =
             &self.reader.rules[read]

@@ -44,7 +44,8 @@ struct Sources<'a> {
 
 impl Sources<'_> {
     fn schema(&self, ids: Ids) -> Result<JsonSchema, SchemaError> {
-        // A comparison must judge the canonical text that will be stored, and that has the rounded numbers.
+        // A comparison must judge the canonical text that will be stored, and that has the rounded
+        // numbers.
         let Table {
             mut schema,
             has_simplified,

@@ -137,7 +137,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Notes the resource of a rule, and enqueues the resource's dynamic anchors if this is its first rule.
+    /// Notes the resource of a rule, and enqueues the resource's dynamic anchors if this is its
+    /// first rule.
     fn note_resource(&mut self, id: usize, place: &Place<'a>) -> Result<(), Fault<'a>> {
         let Some((resource, anchors)) = self.index.dynamic_anchors(place) else {
             return Ok(());

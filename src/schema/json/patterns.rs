@@ -1,4 +1,5 @@
-//! The regular expressions of a schema. They are compiled on first use, because most are never needed.
+//! The regular expressions of a schema. They are compiled on first use, because most are never
+//! needed.
 
 use std::collections::HashMap;
 

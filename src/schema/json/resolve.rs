@@ -14,7 +14,8 @@ pub(super) const RECURSIVE_ANCHOR: &str = "";
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Draft {
-    /// The keywords beside a `$ref` do not count. Like Confluent, ottla assumes this for a document without `$schema`.
+    /// The keywords beside a `$ref` do not count. Like Confluent, ottla assumes this for a document
+    /// without `$schema`.
     UpTo7,
     Of2019,
     Since2020,
@@ -37,7 +38,8 @@ pub(super) enum Ids {
     Specified,
     /// Also one beside a `$ref` in any draft, but none that a JSON pointer passes on its way.
     ///
-    /// Registries hold schemas whose references resolve only in this way, and those must stay valid.
+    /// Registries hold schemas whose references resolve only in this way, and those must stay
+    /// valid.
     Lenient,
 }
 
@@ -56,7 +58,8 @@ pub(super) struct Place<'a> {
 }
 
 impl<'a> Place<'a> {
-    /// The `$id` of a whole document counts even beside a `$ref`, because other documents know it by that URI.
+    /// The `$id` of a whole document counts even beside a `$ref`, because other documents know it
+    /// by that URI.
     pub(super) fn root(value: &'a Value, document: usize, address: Rc<Url>, ids: Ids) -> Self {
         let outside = Self {
             value,
@@ -185,7 +188,8 @@ impl<'a> Index<'a> {
         }
     }
 
-    /// A number for the resource that contains the place, and that resource's dynamic anchors, if it has any.
+    /// A number for the resource that contains the place, and that resource's dynamic anchors, if
+    /// it has any.
     pub(super) fn dynamic_anchors(&self, place: &Place<'a>) -> Option<(usize, &[Anchor<'a>])> {
         let resource = (place.document, Rc::clone(&place.base));
         let (number, _, anchors) = self.dynamic_anchors.get_full(&resource)?;

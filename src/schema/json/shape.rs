@@ -1,6 +1,8 @@
-//! Guesses which branches of two combined schemas correspond, so that a new order costs a comparison few steps.
+//! Guesses which branches of two combined schemas correspond, so that a new order costs a
+//! comparison few steps.
 //!
-//! The shape of a rule is a hash of its first levels. A wrong guess costs steps, but never makes schemas compatible.
+//! The shape of a rule is a hash of its first levels. A wrong guess costs steps, but never makes
+//! schemas compatible.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -20,7 +22,8 @@ pub(super) struct Branches<'a> {
 }
 
 impl Branches<'_> {
-    /// For each of these branches, the position of its most likely partner among `many`, which has at least as many.
+    /// For each of these branches, the position of its most likely partner among `many`, which has
+    /// at least as many.
     pub(super) fn likely_partners(self, many: Self) -> Vec<usize> {
         if many.ids.len() <= UNGUIDED_BRANCHES_MAX {
             return (0..self.ids.len()).collect();

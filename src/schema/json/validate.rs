@@ -45,11 +45,13 @@ struct Validator<'a> {
     depth: usize,
     /// The current error is not a verdict on the value, so `not` and `anyOf` must pass it on.
     undecided: bool,
-    /// The resources with dynamic anchors through which validation has come to the current rule, the outermost first.
+    /// The resources with dynamic anchors through which validation has come to the current rule,
+    /// the outermost first.
     scope: Vec<usize>,
     /// Whether an `unevaluated` keyword applies to the current value.
     is_tracking: bool,
-    /// The positions of the items or properties that matching rules have evaluated, for each tracked value from the outermost on.
+    /// The positions of the items or properties that matching rules have evaluated, for each
+    /// tracked value from the outermost on.
     evaluated: Vec<usize>,
 }
 
@@ -91,7 +93,8 @@ impl Validator<'_> {
         result
     }
 
-    /// Checks an item, a property or a property's name. What a rule evaluates in there does not count for the current value.
+    /// Checks an item, a property or a property's name. What a rule evaluates in there does not
+    /// count for the current value.
     fn check_member(&mut self, id: usize, member: &Value) -> Checked {
         let was_tracking = std::mem::replace(&mut self.is_tracking, false);
         let result = self.check(id, member);
@@ -171,7 +174,8 @@ impl Validator<'_> {
             .find_map(|resource| anchors.get(resource)?.get(name).copied()))
     }
 
-    /// Checks the value against `rule`, and then the members that this has not evaluated against `rest`.
+    /// Checks the value against `rule`, and then the members that this has not evaluated against
+    /// `rest`.
     fn unevaluated(&mut self, rule: usize, rest: usize, value: &Value) -> Checked {
         let start = self.evaluated.len();
         let was_tracking = std::mem::replace(&mut self.is_tracking, true);

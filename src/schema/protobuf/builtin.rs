@@ -3,7 +3,8 @@
 use prost_reflect::DescriptorPool;
 
 pub(super) const META: &str = "confluent/meta.proto";
-/// Java does not have this file. It is here for Python, and for the schemas that were stored without a reference to it.
+/// Java does not have this file. It is here for Python, and for the schemas that were stored
+/// without a reference to it.
 pub(super) const LOCALIZED_TEXT: &str = "google/type/localized_text.proto";
 
 /// The file that declares a type with this full name, if it is one of the usual ones.

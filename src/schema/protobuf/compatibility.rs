@@ -189,7 +189,8 @@ fn field_matches<'a>(
     matches
 }
 
-/// Whether the field's type comes from an import that the schema has no reference for. Only its name is known, as it was written.
+/// Whether the field's type comes from an import that the schema has no reference for. Only its
+/// name is known, as it was written.
 fn is_unresolved(side: Side<'_>, field: &Field) -> bool {
     !field.type_name.is_empty() && side.schema.names.get(&field.type_name).is_none()
 }

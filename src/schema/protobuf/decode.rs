@@ -22,7 +22,8 @@ impl Protobuf {
     }
 }
 
-/// Shows a record that has one of these types. A type that knows all fields of the record is preferred to one that does not.
+/// Shows a record that has one of these types. A type that knows all fields of the record is
+/// preferred to one that does not.
 fn show_without_guessing(
     messages: &[MessageDescriptor],
     payload: &[u8],

@@ -1,6 +1,8 @@
-//! Rewrites source text that Confluent's parser, Square's Wire, accepts and that `protox-parse` would reject.
+//! Rewrites source text that Confluent's parser, Square's Wire, accepts and that `protox-parse`
+//! would reject.
 //!
-//! A name with a hyphen or a leading digit is masked as an identifier, and is unmasked in the syntax tree. Lines keep their numbers.
+//! A name with a hyphen or a leading digit is masked as an identifier, and is unmasked in the
+//! syntax tree. Lines keep their numbers.
 
 use super::source::{is_blank, is_in_name, token};
 use super::tree::{File, Type};
@@ -92,7 +94,8 @@ impl<'a> Adapter<'a> {
             }
             (Context::Names, _) if token.starts_with(is_in_name) => Some(mask(token)),
             (Context::Value, "[") if last == "=" => Some(format!("{{{LIST}:[")),
-            // The parser accepts a minus sign before a name only in a default. This number rounds to infinity.
+            // The parser accepts a minus sign before a name only in a default. This number rounds
+            // to infinity.
             (Context::Value, "inf") if last == "-" => Some("1e999".to_owned()),
             (Context::Nested(1), "]") => Some("]}".to_owned()),
             // The parser reads options only after a range that has both of its ends.
@@ -130,7 +133,8 @@ impl<'a> Adapter<'a> {
     }
 }
 
-/// Wire has one character for each byte. In a default that comes from a descriptor, the escapes are still there.
+/// Wire has one character for each byte. In a default that comes from a descriptor, the escapes are
+/// still there.
 fn quote_bytes(bare: &str) -> String {
     let mut quoted = String::from('"');
     for c in bare.chars() {

@@ -1,7 +1,9 @@
-//! The key of a schema: its canonical text without all that Confluent's Java client drops or reorders.
+//! The key of a schema: its canonical text without all that Confluent's Java client drops or
+//! reorders.
 //!
-//! Java prints either the text that Square's Wire has parsed, or a descriptor. Whatever it keeps stays in the key, also the order of
-//! plain fields and custom options. Otherwise a change to those would not make a new version.
+//! Java prints either the text that Square's Wire has parsed, or a descriptor. Whatever it keeps
+//! stays in the key, also the order of plain fields and custom options. Otherwise a change to those
+//! would not make a new version.
 
 use std::collections::{HashMap, HashSet};
 
@@ -11,10 +13,12 @@ use super::tree::{Field, File, Label, Message, Options, Type, camel_case};
 use super::walk::{Node, change};
 use crate::SchemaError;
 
-/// Java prints `max` for the end of any range that reaches this number, although an enum's numbers go further.
+/// Java prints `max` for the end of any range that reaches this number, although an enum's numbers
+/// go further.
 const FIELD_NUMBER_MAX: i32 = 536_870_911;
 
-/// The standard options that Java does not print from a descriptor. `default` is among the options only in proto3, where it has no effect.
+/// The standard options that Java does not print from a descriptor. `default` is among the options
+/// only in proto3, where it has no effect.
 const LOST_OPTIONS: [&str; 6] = [
     "default",
     "deprecated_legacy_json_field_conflicts",
@@ -105,8 +109,8 @@ fn rank(field: &Field) -> u8 {
     }
 }
 
-/// Moves the types that maps and groups declare behind the other nested messages, because Java's text does not say where they were.
-/// `scope` precedes the name of each nested type.
+/// Moves the types that maps and groups declare behind the other nested messages, because Java's
+/// text does not say where they were. `scope` precedes the name of each nested type.
 fn arrange_nested(message: &mut Message, scope: &str) {
     let names = message.messages.iter().map(|inner| inner.name.clone());
     let positions: HashMap<_, _> = names.zip(0_usize..).collect();
@@ -124,7 +128,8 @@ fn arrange_nested(message: &mut Message, scope: &str) {
         let Some(mut inner) = nested[position].take_if(is_implicit) else {
             continue;
         };
-        // When Java builds a descriptor, it calls the entry type of `tags` not `TagsEntry` but `tagsEntry`.
+        // When Java builds a descriptor, it calls the entry type of `tags` not `TagsEntry` but
+        // `tagsEntry`.
         let usual_name = camel_case(&format!("_{}_entry", field.name));
         let is_free = !positions.contains_key(&usual_name) && new_names.insert(usual_name.clone());
         if is_free && !is_group {

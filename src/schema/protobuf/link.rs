@@ -1,7 +1,7 @@
 //! Resolves the names of types in a file against the files that were added before it.
 //!
-//! A *flaw* keeps clients from compiling a schema, but does not keep the registry from comparing it. Another registry may have stored
-//! such a schema, so a flaw only prevents a new registration.
+//! A *flaw* keeps clients from compiling a schema, but does not keep the registry from comparing
+//! it. Another registry may have stored such a schema, so a flaw only prevents a new registration.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,14 +9,16 @@ use super::names::{DeclarationKind, Declared, Names};
 use super::tree::{Enum, Field, File, Flag, Message, Type, camel_case};
 use super::walk::{Fault, Node, Place, change, walk};
 
-/// The number of paths through public imports. A compiler may follow each of them, and there can be exponentially many.
+/// The number of paths through public imports. A compiler may follow each of them, and there can be
+/// exponentially many.
 const PUBLIC_PATHS_MAX: usize = 200;
 
 #[derive(Default)]
 pub(super) struct Linker {
     files: Vec<File>,
     names: Names,
-    /// By the name of each file: the file itself, and the file at the end of each path through its public imports.
+    /// By the name of each file: the file itself, and the file at the end of each path through its
+    /// public imports.
     exports: HashMap<String, Vec<usize>>,
 }
 
@@ -35,7 +37,8 @@ impl Linker {
         (self.files, self.names)
     }
 
-    /// The qualified names of types that `file` uses, and that neither it nor an earlier file declares under that name.
+    /// The qualified names of types that `file` uses, and that neither it nor an earlier file
+    /// declares under that name.
     pub(super) fn unknown_types(&self, file: &mut File) -> Vec<String> {
         let mut own = HashSet::new();
         let mut used = Vec::new();
@@ -187,8 +190,8 @@ impl Resolver<'_> {
         Ok(())
     }
 
-    /// Replaces `name`, which is the part `tag` of the declaration, with the full name. A type that a missing import may declare
-    /// keeps its name, and has no kind.
+    /// Replaces `name`, which is the part `tag` of the declaration, with the full name. A type that
+    /// a missing import may declare keeps its name, and has no kind.
     fn resolve(
         &mut self,
         place: &Place,
@@ -218,7 +221,8 @@ impl Resolver<'_> {
     }
 }
 
-/// Renames the oneofs of `optional` fields as `protoc` does. The parser would name that of `id` like a field `_id`.
+/// Renames the oneofs of `optional` fields as `protoc` does. The parser would name that of `id`
+/// like a field `_id`.
 fn name_synthetic_oneofs(message: &mut Message) {
     const ATTEMPTS_MAX: usize = 10;
     let synthetic = message.fields.iter().filter(|it| it.proto3_optional);

@@ -6,7 +6,8 @@ use super::pool::declared;
 use super::tree::{Field, Type};
 use crate::limits::SCHEMA_BYTES_MAX;
 
-/// Returns `name = value` for each option. A number without a definition has no name, so it is left out.
+/// Returns `name = value` for each option. A number without a definition has no name, so it is left
+/// out.
 pub(super) fn assignments(options: &DynamicMessage) -> Result<Vec<String>, String> {
     members(options, true)
 }

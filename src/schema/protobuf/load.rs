@@ -20,7 +20,8 @@ const FILE_NAME: &str = "default";
 /// Loads the text that a caller has offered.
 pub(super) fn load(text: &str, imports: &[Import<'_>]) -> Result<Protobuf, SchemaError> {
     let has_reference = imports.iter().any(|it| it.name == builtin::LOCALIZED_TEXT);
-    // Python's serializer sends a descriptor, and by default no reference to any file in `google/type`.
+    // Python's serializer sends a descriptor, and by default no reference to any file in
+    // `google/type`.
     let must_suit_java = !has_reference && descriptor(text).is_none();
     read(text, imports, must_suit_java)
 }

@@ -1,4 +1,5 @@
-//! The types and extensions that a schema and its imports declare, and the rule that resolves a name.
+//! The types and extensions that a schema and its imports declare, and the rule that resolves a
+//! name.
 
 use std::collections::{HashMap, HashSet};
 
@@ -60,7 +61,8 @@ impl Names {
         self.visible[file].contains(&declared.file)
     }
 
-    /// The innermost declaration that `file` imports. If there is none, the innermost one of any file, as in Confluent's registry.
+    /// The innermost declaration that `file` imports. If there is none, the innermost one of any
+    /// file, as in Confluent's registry.
     pub(super) fn resolve(
         &self,
         file: usize,

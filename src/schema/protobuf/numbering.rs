@@ -1,7 +1,8 @@
 //! The message indexes of a record, on which clients disagree.
 //!
-//! A map and a group each declare a nested type without the keyword `message`. Some clients count such a type among the nested
-//! messages and some do not, and a record does not say which client wrote it.
+//! A map and a group each declare a nested type without the keyword `message`. Some clients count
+//! such a type among the nested messages and some do not, and a record does not say which client
+//! wrote it.
 
 use std::collections::HashSet;
 
@@ -52,7 +53,8 @@ impl Numbering {
     }
 }
 
-/// The different messages that clients mean by these indexes. ottla's own meaning, if there is one, comes first.
+/// The different messages that clients mean by these indexes. ottla's own meaning, if there is one,
+/// comes first.
 pub(super) fn candidates(file: &FileDescriptor, indexes: &[usize]) -> Vec<MessageDescriptor> {
     let mut messages = Vec::new();
     for numbering in Numbering::ALL {
@@ -116,7 +118,8 @@ impl<'a> Positions<'a> {
 }
 
 impl Protobuf {
-    /// Two schemas with equal positions give each message the same indexes, whichever client counts them.
+    /// Two schemas with equal positions give each message the same indexes, whichever client counts
+    /// them.
     pub(crate) fn positions(&self, canonical: &str) -> Vec<Position<'_>> {
         let mut positions = Positions {
             spells_entries: source::spells_entries(canonical),

@@ -1,6 +1,8 @@
-//! Interprets the options of a file by their definitions, so that every spelling of a value has one canonical text.
+//! Interprets the options of a file by their definitions, so that every spelling of a value has one
+//! canonical text.
 //!
-//! An option that has no definition, or that does not match it, is kept as text. Only custom options need the schema's descriptor pool.
+//! An option that has no definition, or that does not match it, is kept as text. Only custom
+//! options need the schema's descriptor pool.
 
 use prost::Message as _;
 use prost_reflect::prost_types::UninterpretedOption;
@@ -39,7 +41,8 @@ pub(super) fn interpret(file: &mut File, schema: &Protobuf) -> Result<(), Fault>
         let options = node.options().get_or_insert_default();
         let fail = |reason| place.fault(&[], reason);
         interpreter.run(options).map_err(fail)?;
-        // The option of a map's entry type is not printed, but the map itself takes more space than that option.
+        // The option of a map's entry type is not printed, but the map itself takes more space than
+        // that option.
         size += options.defined.iter().map(String::len).sum::<usize>();
         check_size(size).map_err(fail)
     })

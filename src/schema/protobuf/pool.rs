@@ -1,7 +1,7 @@
 //! Builds the descriptors with which `prost-reflect` reads and writes records.
 //!
-//! That library checks a file as a compiler would, so it gets only the parts that records need. Where it would reject two names as too
-//! similar, the later one is disguised with a suffix.
+//! That library checks a file as a compiler would, so it gets only the parts that records need.
+//! Where it would reject two names as too similar, the later one is disguised with a suffix.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
@@ -34,7 +34,8 @@ pub(super) fn constant(item: &EnumDescriptor, name: &str) -> Option<EnumValueDes
         .or_else(|| item.get_value_by_name(&disguised(name, item.name())))
 }
 
-/// Different names differ even without their underscores and in lower case, which is how the library compares fields.
+/// Different names differ even without their underscores and in lower case, which is how the
+/// library compares fields.
 fn disguised(name: &str, owner: &str) -> String {
     name.bytes()
         .fold(format!("{name}#{owner}#"), |mut out, byte| {
@@ -164,7 +165,8 @@ impl Builder {
             if json_names.get(field.json_name()) != Some(&1) {
                 field.json_name = Some(disguised(&field.name, ""));
             }
-            // A repeated name stays repeated, so that the library refuses it. A record would show only one of the two values.
+            // A repeated name stays repeated, so that the library refuses it. A record would show
+            // only one of the two values.
             let name = pool_names.entry(field.name.clone()).or_insert_with(|| {
                 let mut name = field.name.clone();
                 if proto2 || folded_names.insert(name.replace('_', "").to_ascii_lowercase()) {
@@ -193,7 +195,8 @@ fn contains(range: &Range, field: &Field) -> bool {
     (range.start..range.end).contains(&field.number)
 }
 
-/// The library reads options with the pool's own definitions, and panics if those give another type to a standard option.
+/// The library reads options with the pool's own definitions, and panics if those give another type
+/// to a standard option.
 fn hide_standard_options(message: &mut Message) {
     message.fields.clear();
     message.oneofs.clear();

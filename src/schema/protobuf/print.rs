@@ -1,7 +1,8 @@
 //! Prints a syntax tree as canonical source text.
 //!
 //! Records select their message by position, so every message keeps its position. Among nested
-//! messages, the entry type of a map takes a position too, but Java counts it only if the text spells it out.
+//! messages, the entry type of a map takes a position too, but Java counts it only if the text
+//! spells it out.
 
 use std::collections::{HashMap, HashSet};
 
@@ -19,7 +20,8 @@ pub(super) enum Style {
     Usual,
     /// An entry type that precedes a declared message is spelled out, so that Java counts it.
     SpelledEntries,
-    /// Sorted, with the maps after the nested messages. A Java client that normalizes counts no entry types.
+    /// Sorted, with the maps after the nested messages. A Java client that normalizes counts no
+    /// entry types.
     Normalized,
 }
 
@@ -41,7 +43,8 @@ struct Scope<'a> {
     name: String,
     by_name: HashMap<&'a str, &'a Message>,
     entry_names: HashSet<&'a str>,
-    /// By the name of its type, each extension that is a group. It is printed at the position of that type.
+    /// By the name of its type, each extension that is a group. It is printed at the position of
+    /// that type.
     extension_groups: HashMap<&'a str, &'a Field>,
 }
 
@@ -367,7 +370,8 @@ fn bracketed(options: &[String]) -> String {
 }
 
 fn field_range(numbers: &Range) -> String {
-    // This is the end of `max` in a message set. The parser accepts no field number that is so large.
+    // This is the end of `max` in a message set. The parser accepts no field number that is so
+    // large.
     if numbers.end == i32::MAX {
         return format!("{} to max", numbers.start);
     }

@@ -38,7 +38,8 @@ fn content<'a>(bytes: &mut &'a [u8], wire_type: WireType) -> Result<Field<'a>, R
     })
 }
 
-/// Counts the inner groups instead of recursing into them, because a record can nest any number of them.
+/// Counts the inner groups instead of recursing into them, because a record can nest any number of
+/// them.
 fn group<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], RecordError> {
     let start = *bytes;
     let mut inner_groups = 0_usize;
@@ -54,7 +55,8 @@ fn group<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], RecordError> {
     Err(RecordError::new("the record ends within a group"))
 }
 
-/// Shows fields by number. Bytes appear as text, as a message or in hexadecimal, whichever fits first.
+/// Shows fields by number. Bytes appear as text, as a message or in hexadecimal, whichever fits
+/// first.
 ///
 /// # Errors
 /// The payload is not a Protobuf message, or exceeds one of the [`limits`](crate::limits).

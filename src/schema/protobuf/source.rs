@@ -76,7 +76,8 @@ fn screen(text: &str) -> Result<String, (usize, String)> {
     Ok(code)
 }
 
-/// Counts the copies that the parser makes of the options of an `extensions` statement: one for each range after the first.
+/// Counts the copies that the parser makes of the options of an `extensions` statement: one for
+/// each range after the first.
 #[derive(Default)]
 struct OptionCopyCounter {
     /// The number of braces around the current statement, if it is such a statement.

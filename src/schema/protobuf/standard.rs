@@ -19,7 +19,8 @@ fn value_kind(field: &FieldDescriptor) -> Kind {
     }
 }
 
-/// Whether the field holds scalars or well-known types. Any other message is an object of fields in both forms.
+/// Whether the field holds scalars or well-known types. Any other message is an object of fields in
+/// both forms.
 pub(super) fn has_form_for(field: &FieldDescriptor) -> bool {
     value_kind(field)
         .as_message()

@@ -1,4 +1,5 @@
-//! The syntax tree of a file. It has the wire format of `FileDescriptorProto`, but it keeps custom options.
+//! The syntax tree of a file. It has the wire format of `FileDescriptorProto`, but it keeps custom
+//! options.
 //!
 //! After loading, every name of a type is a full name with a leading dot.
 
@@ -43,7 +44,8 @@ pub(super) struct Message {
     pub(super) name: String,
     #[prost(message, repeated, tag = "2")]
     pub(super) fields: Vec<Field>,
-    /// Includes the entry types of maps and the types of groups, at the positions that `protoc` gives them.
+    /// Includes the entry types of maps and the types of groups, at the positions that `protoc`
+    /// gives them.
     #[prost(message, repeated, tag = "3")]
     pub(super) messages: Vec<Self>,
     #[prost(message, repeated, tag = "4")]
@@ -99,7 +101,8 @@ pub(super) struct Oneof {
     pub(super) options: Option<Options>,
 }
 
-/// The end is exclusive in a message, and inclusive in an enum. Only a range of extensions has options.
+/// The end is exclusive in a message, and inclusive in an enum. Only a range of extensions has
+/// options.
 #[derive(Clone, prost::Message)]
 pub(super) struct Range {
     #[prost(int32, required, tag = "1")]
@@ -160,14 +163,16 @@ pub(super) struct Method {
     pub(super) streams_output: bool,
 }
 
-/// The options of any kind of declaration. Only those of the schema's own file are interpreted, not those of its imports.
+/// The options of any kind of declaration. Only those of the schema's own file are interpreted, not
+/// those of its imports.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Options {
     /// The options as a descriptor has them.
     pub(super) encoded: Vec<u8>,
     /// The options of source text, until they are interpreted.
     pub(super) written: Vec<UninterpretedOption>,
-    /// `name = value` for each option that matches its definition: the standard ones, then the custom ones, each by number.
+    /// `name = value` for each option that matches its definition: the standard ones, then the
+    /// custom ones, each by number.
     pub(super) defined: Vec<String>,
     /// `name = value` for the other options, by name. A descriptor cannot have them.
     pub(super) undefined: Vec<String>,
@@ -283,7 +288,8 @@ impl File {
         positions.filter_map(|&position| self.imports.get(position as usize))
     }
 
-    /// The messages at all levels with their full names, each before those that it contains, and without the entry types of maps.
+    /// The messages at all levels with their full names, each before those that it contains, and
+    /// without the entry types of maps.
     pub(super) fn declared_messages(&self) -> Vec<(String, &Message)> {
         fn add<'a>(scope: &str, messages: &'a [Message], all: &mut Vec<(String, &'a Message)>) {
             for message in messages {

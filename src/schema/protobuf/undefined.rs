@@ -1,4 +1,5 @@
-//! Prints options that have no definition. Their text ignores white space, separators, escapes and the order of names.
+//! Prints options that have no definition. Their text ignores white space, separators, escapes and
+//! the order of names.
 
 use prost_reflect::prost_types::UninterpretedOption;
 
@@ -66,7 +67,8 @@ fn string(bytes: &[u8]) -> String {
     str::from_utf8(bytes).map_or_else(|_| format!("\"{}\"", bytes.escape_ascii()), quoted)
 }
 
-/// The rest of a value in braces. The parser has put one space between its tokens, and double quotes around its strings.
+/// The rest of a value in braces. The parser has put one space between its tokens, and double
+/// quotes around its strings.
 struct Tokens<'a>(&'a str);
 
 impl<'a> Tokens<'a> {

@@ -60,7 +60,8 @@ impl Node<'_> {
 }
 
 pub(super) struct Place {
-    /// The full name of the enclosing package, message or service. A constant has the scope of its enum.
+    /// The full name of the enclosing package, message or service. A constant has the scope of its
+    /// enum.
     pub(super) scope: String,
     /// The path of the declaration, as in `SourceCodeInfo`.
     pub(super) path: Vec<i32>,

@@ -1,7 +1,8 @@
 //! Decides which denials are logged. Pure.
 //!
 //! - Clients retry, so the same denial is logged once a minute.
-//! - The table is bounded, and each principal has a share of it. One client cannot crowd the denials of others out of the log.
+//! - The table is bounded, and each principal has a share of it. One client cannot crowd the
+//!   denials of others out of the log.
 //! - The log says when denials are left out.
 
 use std::collections::BTreeMap;
@@ -11,7 +12,8 @@ use ottla_storage::time::MonoMillis;
 
 use super::Denial;
 
-/// Different denials that are remembered. As many again are kept for the first denial of further principals.
+/// Different denials that are remembered. As many again are kept for the first denial of further
+/// principals.
 const DENIALS_MAX: usize = 2_000;
 /// Different denials of one principal that are logged in a minute.
 const SHARE_MAX: usize = 100;
@@ -44,7 +46,8 @@ pub(super) struct Denials {
 }
 
 impl Denials {
-    /// Before the ACLs are enforced, no denial is forgotten and there are no shares, because the upgrade's dry run lists them all.
+    /// Before the ACLs are enforced, no denial is forgotten and there are no shares, because the
+    /// upgrade's dry run lists them all.
     pub(super) fn note(
         &mut self,
         denial: &Denial,
@@ -127,7 +130,8 @@ mod tests {
         denials.note(&denial, MonoMillis::from_millis(seconds * 1000), true)
     }
 
-    /// One request with 2 000 forbidden names filled the table, and later denials of other users left no trace.
+    /// One request with 2 000 forbidden names filled the table, and later denials of other users
+    /// left no trace.
     #[test]
     fn one_principal_cannot_crowd_out_another() {
         let mut denials = Denials::default();

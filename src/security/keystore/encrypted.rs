@@ -1,7 +1,8 @@
 //! Opens encrypted PKCS#8 keys.
 //!
-//! The pkcs8 crate reads PBES2, which OpenSSL writes by default. Java 17 cannot read that from PEM, so keys that were prepared for Kafka
-//! use one of the older schemes of PKCS#12 (RFC 7292, appendix C) or PKCS#5 (RFC 8018, section 6.1).
+//! The pkcs8 crate reads PBES2, which OpenSSL writes by default. Java 17 cannot read that from PEM,
+//! so keys that were prepared for Kafka use one of the older schemes of PKCS#12 (RFC 7292, appendix
+//! C) or PKCS#5 (RFC 8018, section 6.1).
 
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt as _, InnerIvInit as _, KeyInit};

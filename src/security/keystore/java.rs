@@ -1,7 +1,8 @@
 //! Reads Java's JKS stores.
 //!
-//! The jks crate checks the store's digest and decrypts keys. Its own reader allocates whatever a length field says and demands a
-//! password, which a trust store does not need, so the entries are read here.
+//! The jks crate checks the store's digest and decrypts keys. Its own reader allocates whatever a
+//! length field says and demands a password, which a trust store does not need, so the entries are
+//! read here.
 
 use jks::decoder::Decoder;
 use ottla_config::Secret;

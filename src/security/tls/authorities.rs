@@ -14,7 +14,8 @@ use crate::trust::{self, ServerTrust};
 /// What was wrong with the system's authorities. The error about an unknown issuer repeats it.
 pub(super) static PROBLEM: OnceLock<String> = OnceLock::new();
 
-/// As in OpenSSL, the system's directory counts beside `SSL_CERT_FILE`, unless `SSL_CERT_DIR` replaces it.
+/// As in OpenSSL, the system's directory counts beside `SSL_CERT_FILE`, unless `SSL_CERT_DIR`
+/// replaces it.
 pub(super) fn of_system() -> Vec<CertificateDer<'static>> {
     let mut all = load_native_certs().certs;
     if let Some(file) = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from) {
@@ -39,7 +40,8 @@ pub(super) fn of_system() -> Vec<CertificateDer<'static>> {
     all
 }
 
-/// The configuration of a client without a certificate, which trusts the certificates in `stores` and optionally the system's.
+/// The configuration of a client without a certificate, which trusts the certificates in `stores`
+/// and optionally the system's.
 ///
 /// # Errors
 /// A store cannot be read, or holds no certificate.

@@ -1,4 +1,5 @@
-//! Converts a client's stores to PEM text, so that another machine can use them without the files and their passwords.
+//! Converts a client's stores to PEM text, so that another machine can use them without the files
+//! and their passwords.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -32,7 +33,8 @@ impl ClientTls {
         }))
     }
 
-    /// The certificates of the trust store, or `None` if the client trusts the system's authorities.
+    /// The certificates of the trust store, or `None` if the client trusts the system's
+    /// authorities.
     ///
     /// # Errors
     /// The store does not hold what it should.

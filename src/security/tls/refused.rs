@@ -1,7 +1,8 @@
 //! Adds the names in a refused certificate to the error of its handshake.
 //!
-//! rustls keeps no certificate that it has refused, and it chooses the alert for the peer by the verifier's error. The verifier
-//! therefore leaves its error as it is, and passes the names to the task that runs the handshake.
+//! rustls keeps no certificate that it has refused, and it chooses the alert for the peer by the
+//! verifier's error. The verifier therefore leaves its error as it is, and passes the names to the
+//! task that runs the handshake.
 
 use std::cell::Cell;
 use std::io;

@@ -89,8 +89,9 @@ fn host_names(certificate: &X509Certificate<'_>) -> Vec<String> {
     names.map(text).collect()
 }
 
-/// Whether a node with the stores of `checker` accepts a node with those of `shown`. Its own certificate does not count against a
-/// checker if that has expired, because replacing it is then the cure.
+/// Whether a node with the stores of `checker` accepts a node with those of `shown`. Its own
+/// certificate does not count against a checker if that has expired, because replacing it is then
+/// the cure.
 fn accepts<T>(checker: &Loaded<T>, shown: &Loaded<T>) -> Result<(), Box<dyn std::error::Error>> {
     let Some((own, chain)) = shown.chain.split_first().filter(|_| !shown.has_expired()) else {
         return Ok(());

@@ -1,7 +1,9 @@
-//! Verifies the certificates that Java accepts and rustls does not: those of X.509 version 1, those that are marked as an authority,
-//! and those that name their host only in `CN`. Only `ssl.allow.legacy.certificates=true` reaches this file.
+//! Verifies the certificates that Java accepts and rustls does not: those of X.509 version 1, those
+//! that are marked as an authority, and those that name their host only in `CN`. Only
+//! `ssl.allow.legacy.certificates=true` reaches this file.
 //!
-//! AWS-LC makes every decision, with the verifier that it inherited from OpenSSL. aws-lc-rs has no safe interface to it.
+//! AWS-LC makes every decision, with the verifier that it inherited from OpenSSL. aws-lc-rs has no
+//! safe interface to it.
 
 #![expect(
     unsafe_code,
@@ -58,7 +60,8 @@ fn parse(der: &CertificateDer<'_>) -> Result<Owned<sys::X509>, Error> {
     aws_lc_rs::init();
     let length = c_long::try_from(der.len()).map_err(|_| CertificateError::BadEncoding)?;
     let mut start = der.as_ptr();
-    // SAFETY: the call reads at most `length` bytes of `der`, copies them, and returns a new object or null.
+    // SAFETY: the call reads at most `length` bytes of `der`, copies them, and returns a new object
+    // or null.
     unsafe {
         Owned::new(
             sys::d2i_X509(null_mut(), &raw mut start, length),
@@ -67,7 +70,8 @@ fn parse(der: &CertificateDer<'_>) -> Result<Owned<sys::X509>, Error> {
     }
 }
 
-/// Checks that `own` leads through `chain` to one of `authorities`, and that all of them are valid at `now` and fit for `role`.
+/// Checks that `own` leads through `chain` to one of `authorities`, and that all of them are valid
+/// at `now` and fit for `role`.
 pub(super) fn verify_chain(
     own: &CertificateDer<'_>,
     chain: &[CertificateDer<'_>],
@@ -81,10 +85,12 @@ pub(super) fn verify_chain(
         Role::Client => sys::X509_PURPOSE_SSL_CLIENT,
         Role::Server => sys::X509_PURPOSE_SSL_SERVER,
     };
-    // Any authority in the trust store ends a chain, as in Java and rustls, even if it is not self-signed.
+    // Any authority in the trust store ends a chain, as in Java and rustls, even if it is not
+    // self-signed.
     let flags = sys::X509_V_FLAG_PARTIAL_CHAIN.unsigned_abs().into();
-    // SAFETY: every pointer comes from a live `Owned`. The store takes references of its own. The stack and the context only borrow
-    // their contents, and are dropped before them because they are declared later. The text of an error is a static C string.
+    // SAFETY: every pointer comes from a live `Owned`. The store takes references of its own. The
+    // stack and the context only borrow their contents, and are dropped before them because they
+    // are declared later. The text of an error is a static C string.
     unsafe {
         let store = Owned::new(sys::X509_STORE_new(), sys::X509_STORE_free)?;
         for authority in authorities.iter().filter_map(|der| parse(der).ok()) {
@@ -116,10 +122,12 @@ pub(super) fn verify_chain(
     }
 }
 
-/// Whether the certificate is for this host name. `CN` counts only if `subjectAltName` has no DNS name.
+/// Whether the certificate is for this host name. `CN` counts only if `subjectAltName` has no DNS
+/// name.
 pub(super) fn names_host(own: &CertificateDer<'_>, host: &str) -> bool {
     parse(own).is_ok_and(|own| {
-        // SAFETY: the call reads the certificate and `host.len()` bytes of `host`, and writes nothing.
+        // SAFETY: the call reads the certificate and `host.len()` bytes of `host`, and writes
+        // nothing.
         unsafe {
             sys::X509_check_host(own.get(), host.as_ptr().cast(), host.len(), 0, null_mut()) == 1
         }

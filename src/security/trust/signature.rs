@@ -1,7 +1,7 @@
 //! Checks that the peer has signed the handshake with the key of its certificate.
 //!
-//! rustls cannot take the key out of a certificate of version 1, so it gets the bare key of those. Whether such a certificate is
-//! acceptable at all has been decided before.
+//! rustls cannot take the key out of a certificate of version 1, so it gets the bare key of those.
+//! Whether such a certificate is acceptable at all has been decided before.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{

@@ -1,5 +1,5 @@
-//! Some state also has a small limit of its own, such as the number of share sessions. Its owner enforces that limit, and
-//! reports each refusal here. One client may use all of such a limit.
+//! Some state also has a small limit of its own, such as the number of share sessions. Its owner
+//! enforces that limit, and reports each refusal here. One client may use all of such a limit.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use super::{Holder, Kind};
 use crate::clock;
 use crate::problems::{Code, Problem};
 
-/// How long a refusal stays a problem: the default time between two pushes of a client's metrics, and a little more.
+/// How long a refusal stays a problem: the default time between two pushes of a client's metrics,
+/// and a little more.
 const REPORTED_FOR: Duration = Duration::from_mins(6);
 
 /// The last refusal for each limit.
@@ -26,7 +27,8 @@ struct Refused {
 }
 
 impl Holder {
-    /// Counts, logs and reports that this client was refused because of `limit`, which names the limit and its setting.
+    /// Counts, logs and reports that this client was refused because of `limit`, which names the
+    /// limit and its setting.
     pub fn report_refusal(&self, kind: Kind, limit: &'static str) {
         let account = &self.0;
         account.ledger.refusals[kind as usize].add(1);

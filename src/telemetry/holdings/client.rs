@@ -35,8 +35,8 @@ impl Client {
     }
 }
 
-/// The words before the first one with a digit. Libraries number their instances, as in `producer-17`, and a leak must not look like
-/// thousands of small clients.
+/// The words before the first one with a digit. Libraries number their instances, as in
+/// `producer-17`, and a leak must not look like thousands of small clients.
 fn stem(client_id: &str) -> &str {
     let text = &client_id[..client_id.floor_char_boundary(STEM_BYTES_MAX)];
     let Some(digit) = text.find(|c: char| c.is_ascii_digit()) else {

@@ -92,7 +92,8 @@ impl Holder {
 }
 
 impl Holdings {
-    /// The pools that are half full, the clients that hold unusually much, and the smaller limits that have lately refused a client.
+    /// The pools that are half full, the clients that hold unusually much, and the smaller limits
+    /// that have lately refused a client.
     pub fn problems(&self) -> Vec<Problem> {
         let holders = self.holders();
         let of_pools = Pool::ALL.map(|pool| self.pool_problem(pool, &holders));

@@ -1,14 +1,18 @@
 //! The kinds of state, their pools, and the rule that admits more. Pure.
 
-/// A client may hold this many times what is still free. One client alone therefore stops at 8/9 of a pool, and the next at 8/9 of the rest.
+/// A client may hold this many times what is still free. One client alone therefore stops at 8/9 of
+/// a pool, and the next at 8/9 of the rest.
 const HELD_PER_FREE: u64 = 8;
-/// A failover can load more than a pool holds. This part of what the known clients leave always counts as free, so small clients go on.
+/// A failover can load more than a pool holds. This part of what the known clients leave always
+/// counts as free, so small clients go on.
 const ALWAYS_FREE_DIVISOR: u64 = 64;
 /// The default limit refuses nothing until the node needs this much of its memory.
 const SCARCE_PERCENT: u64 = 65;
-/// Small clients are admitted up to here. The rest is for requests, and for the extra memory that a restart or a failover takes briefly.
+/// Small clients are admitted up to here. The rest is for requests, and for the extra memory that a
+/// restart or a failover takes briefly.
 const FULL_PERCENT: u64 = 80;
-/// While memory is scarce, a client may hold this part of what is left. A leak starts anew after each restart, so it must not get most.
+/// While memory is scarce, a client may hold this part of what is left. A leak starts anew after
+/// each restart, so it must not get most.
 const SCARCE_DIVISOR: u64 = 8;
 
 /// What a client can make a node keep.
@@ -71,7 +75,8 @@ impl Kind {
         }
     }
 
-    /// From this count on, one client probably leaks. A producer id counts once for each partition that it has written to.
+    /// From this count on, one client probably leaks. A producer id counts once for each partition
+    /// that it has written to.
     pub(super) const fn unusual_count(self) -> u64 {
         match self {
             Self::ProducerIds => 500_000,
@@ -164,7 +169,8 @@ impl Facts {
             || self.held + requested <= left / SCARCE_DIVISOR
     }
 
-    /// The less is free, the smaller the clients that are refused. The largest holder is therefore always refused first.
+    /// The less is free, the smaller the clients that are refused. The largest holder is therefore
+    /// always refused first.
     fn is_within_limit(self, requested: u64) -> bool {
         let of_known_clients = self.used.saturating_sub(self.loaded);
         let always_free = self.limit.saturating_sub(of_known_clients) / ALWAYS_FREE_DIVISOR;

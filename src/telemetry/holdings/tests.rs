@@ -45,7 +45,8 @@ fn a_client_may_hold_eight_times_what_is_free() {
     }
 }
 
-/// Short jobs, Flink's transactional ids, or a leak behind the same address locked clients out while most of the memory was free.
+/// Short jobs, Flink's transactional ids, or a leak behind the same address locked clients out
+/// while most of the memory was free.
 #[test]
 fn the_default_limit_refuses_only_when_the_nodes_memory_is_scarce() {
     for (case, needed, used, held, expected) in [
@@ -163,7 +164,8 @@ fn loaded_state_is_never_refused_and_moves_to_its_user() {
     assert!(ledger.accounts.lock().is_empty());
 }
 
-/// A failover brought a leaker's groups from another node. They filled the pool, and every client was refused.
+/// A failover brought a leaker's groups from another node. They filled the pool, and every client
+/// was refused.
 #[test]
 fn loaded_state_beyond_the_limit_locks_out_no_small_client() {
     let ledger = Arc::<Holdings>::default();

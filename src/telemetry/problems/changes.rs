@@ -1,4 +1,5 @@
-//! Writes the beginning and the end of each problem to the log, so that the log alone tells what went wrong.
+//! Writes the beginning and the end of each problem to the log, so that the log alone tells what
+//! went wrong.
 
 use super::{Listing, Problem, Severity};
 

@@ -1,6 +1,8 @@
-//! Every kind of problem, with its severity and its usual cure. Scripts and alerts rely on the names, so a name never changes.
+//! Every kind of problem, with its severity and its usual cure. Scripts and alerts rely on the
+//! names, so a name never changes.
 //!
-//! A code's comment is its meaning in docs/reference/problems.md. `tests/tidy` checks that a test raises and cures each code.
+//! A code's comment is its meaning in docs/reference/problems.md. `tests/tidy` checks that a test
+//! raises and cures each code.
 
 use std::time::Duration;
 
@@ -45,19 +47,22 @@ codes! {
         /// The store has records at the next offsets of these partitions, so they refuse writes.
         StoreAhead "store-ahead"
             "stop the nodes and run `ottla quorum recover`, or stop the copy of this cluster; see `ottla remote status`";
-        /// No bootstrap address answers, or the cluster refuses the login or the request. Only the command line can see this problem, so it
-        /// raises no alert.
+        /// No bootstrap address answers, or the cluster refuses the login or the request. Only the
+        /// command line can see this problem, so it raises no alert.
         ClusterUnreachable "cluster-unreachable"
             "start the nodes, or correct --bootstrap and the login";
-        /// The bootstrap addresses lead to different clusters. Only the command line can see this problem, so it raises no alert.
+        /// The bootstrap addresses lead to different clusters. Only the command line can see this
+        /// problem, so it raises no alert.
         ClustersMixed "clusters-mixed"
             "list the brokers of one cluster only; nodes form one cluster only if they start with the same --peers";
-        /// A registered broker is fenced. This is only a warning while as many brokers are live as `--brokers` asks for.
+        /// A registered broker is fenced. This is only a warning while as many brokers are live as
+        /// `--brokers` asks for.
         BrokerDown "broker-down"
             "start the nodes that are down, and read the logs of the others; if one is gone for good, start an empty node with its id \
              and --join, or run `ottla broker decommission` if enough nodes remain for its replicas";
-        /// The controller counts a broker as live, but it does not answer at its advertised address. Usually only the command line can see
-        /// this problem, so it raises no alert. A node also reports it for up to two minutes while DNS still gives its old address.
+        /// The controller counts a broker as live, but it does not answer at its advertised
+        /// address. Usually only the command line can see this problem, so it raises no alert. A
+        /// node also reports it for up to two minutes while DNS still gives its old address.
         BrokerUnreachable "broker-unreachable"
             "open the broker's port in the firewall, or correct its advertised.listeners, or raise max.connections if its log \
              says so; if you stop it, other replicas take over";
@@ -79,7 +84,8 @@ codes! {
         PartitionUnderReplicated "partition-under-replicated"
             "start or repair the nodes that are down or sidelined, and wait for their replicas; \
              `ottla topic describe --under-replicated` lists them";
-        /// A move is still adding replicas. Only the command line can see this problem, so it raises no alert.
+        /// A move is still adding replicas. Only the command line can see this problem, so it
+        /// raises no alert.
         MoveUnfinished "move-unfinished"
             "wait for the move, which `ottla reassign status` shows, or end it with `ottla reassign cancel`";
         /// A data directory takes no writes.
@@ -100,10 +106,12 @@ codes! {
         /// A running broker cannot use a replica.
         ReplicaOffline "replica-offline"
             "correct the cause that the broker's log names, and restart the broker";
-        /// A replica has stopped, because going on could have lost records. It keeps its files, and another replica takes over.
+        /// A replica has stopped, because going on could have lost records. It keeps its files, and
+        /// another replica takes over.
         InvariantBroken "invariant-broken"
             "copy the partition's directory and read \"A replica has stopped\" in docs/disks.md before you restart the broker";
-        /// A broker hands its leaderships over and leaves the ISRs, because it is slow or its links to other brokers fail.
+        /// A broker hands its leaderships over and leaves the ISRs, because it is slow or its links
+        /// to other brokers fail.
         BrokerSidelined "broker-sidelined"
             "check the sidelined broker's processor, memory, disk and network; it returns by \
              itself after a stable period, or at once after a restart";
@@ -146,14 +154,15 @@ codes! {
         /// A share group's progress has not been saved for 10 s, so it gets no records.
         QueueStalled "queue-stalled"
             "give every partition of __consumer_offsets a leader and enough in-sync replicas";
-        /// A share group cannot write dead letters. Its rejected records pile up until deliveries stop.
+        /// A share group cannot write dead letters. Its rejected records pile up until deliveries
+        /// stop.
         DeadLettersBlocked "dead-letters-blocked"
             "make the dead-letter topic writable, or unset errors.deadletterqueue.topic.name with `ottla group config unset`";
         /// A mirror cannot copy topics, settings, offsets, ACLs or quotas.
         MirrorSyncFailed "mirror-sync-failed"
             "check that the source is reachable and that the mirror's user has its permissions; see `ottla mirror status`";
-        /// A partition has been waiting, or in the middle of a promotion, for 20 s. A copy that lags and does not advance counts as
-        /// waiting.
+        /// A partition has been waiting, or in the middle of a promotion, for 20 s. A copy that
+        /// lags and does not advance counts as waiting.
         MirrorStalled "mirror-stalled"
             "correct the cause that `ottla mirror status --partitions` names; copying then continues by itself";
         /// Copying could make a partition differ from the source.
@@ -173,7 +182,8 @@ codes! {
         /// A reader has found a tiered object damaged or missing.
         ObjectUnreadable "object-unreadable"
             "put an intact copy of the object back, or delete its offsets with `ottla topic trim` and run `ottla backup now`";
-        /// The store lacks objects that backups or tiered topics need, or their lists cannot be read.
+        /// The store lacks objects that backups or tiered topics need, or their lists cannot be
+        /// read.
         ObjectsMissing "objects-missing"
             "put the objects back and run `ottla remote sweep --dry-run`, or see \"Lost objects\" in docs/backup.md";
         /// The store cannot be swept, or checked for missing objects.
@@ -194,7 +204,8 @@ codes! {
         /// Two brokers would make different backups.
         BackupSettingsDiffer "backup-settings-differ"
             "give all brokers the same backup settings, and restart those that you changed";
-        /// A listener's certificate has expired, or is in the last tenth of its life. That is at least 14 days and at most 60.
+        /// A listener's certificate has expired, or is in the last tenth of its life. That is at
+        /// least 14 days and at most 60.
         CertificateExpiring "certificate-expiring"
             "replace the certificate in the node's key store, with `ottla cluster init DIRECTORY --renew` if that command made it; \
              the node reloads the file without a restart";
@@ -207,13 +218,15 @@ codes! {
         /// The latest entry of the audit log went to the node's log instead.
         AuditLogFailed "audit-log-failed"
             "make the file of audit.log writable; the next entry ends this problem, and the node's log has the missing entries";
-        /// A setting does not give the security or durability that it seems to, or the node rejects the dynamic settings.
+        /// A setting does not give the security or durability that it seems to, or the node rejects
+        /// the dynamic settings.
         SettingUnsafe "setting-unsafe"
             "correct the node's configuration and restart it; `ottla node config` shows where each setting comes from";
         /// The nodes have different values for a setting that should agree.
         SettingsDiffer "settings-differ"
             "give all nodes the same value and restart those that you changed; `ottla node config` shows where each setting comes from";
-        /// A node's clock has jumped or disagrees with the others, so it deletes only what has expired by every credible clock.
+        /// A node's clock has jumped or disagrees with the others, so it deletes only what has
+        /// expired by every credible clock.
         ClockWrong "clock-wrong"
             "correct the node's clock, for example with NTP; the node needs no restart";
         /// A node is far slower than the others, but is not sidelined.
@@ -222,18 +235,21 @@ codes! {
         /// A second process has used a running node's id within the last 20 s.
         NodeDuplicated "node-duplicated"
             "stop the copy, or give it an empty data directory and another --id";
-        /// Connections between two running nodes fail. The message names the port and the direction.
+        /// Connections between two running nodes fail. The message names the port and the
+        /// direction.
         LinkBroken "link-broken"
             "check DNS, the firewalls and the advertised addresses, so that every node can connect to every other node";
-        /// Writes to the quorum's log take 500 ms or more. The node exits if one hangs for `log.dir.failure.timeout.ms`.
+        /// Writes to the quorum's log take 500 ms or more. The node exits if one hangs for
+        /// `log.dir.failure.timeout.ms`.
         QuorumDiskSlow "quorum-disk-slow"
             "check the disk of the quorum's log, and the kernel's log";
-        /// The copy has a hole or lacks its start, the source deleted records before they were copied, or a standby has differences.
+        /// The copy has a hole or lacks its start, the source deleted records before they were
+        /// copied, or a standby has differences.
         MirrorIncomplete "mirror-incomplete"
             "see `ottla mirror status`; the mirror fetches lost records again, and \
              `ottla mirror resume` accepts the loss of those that the source has deleted";
-        /// The topic `_schemas` has malformed records, schemas in a context, or two schemas with one id; or topics require schema ids while
-        /// the registry is off or deleted.
+        /// The topic `_schemas` has malformed records, schemas in a context, or two schemas with
+        /// one id; or topics require schema ids while the registry is off or deleted.
         SchemasNotServed "schemas-not-served"
             "follow \"When schemas are not served\" in docs/schemas.md";
     }
@@ -241,10 +257,12 @@ codes! {
         /// A setting has no effect, or a variable is misspelt.
         SettingUnused "setting-unused"
             "remove the setting";
-        /// A node cannot compare its clock with another, or a single node has returned after more than an hour.
+        /// A node cannot compare its clock with another, or a single node has returned after more
+        /// than an hour.
         ClockUnconfirmed "clock-unconfirmed"
             "check the node's clock and start the nodes that are down; the deletions resume by themselves";
-        /// A broker has set aside logs that the metadata do not place on it. They go when their topic is purged.
+        /// A broker has set aside logs that the metadata do not place on it. They go when their
+        /// topic is purged.
         StrayLogs "stray-logs"
             "remove the directories once you know that other brokers have their records";
         /// Something that has expired stays in the store, for example because of a pin or a lock.
@@ -260,24 +278,25 @@ codes! {
         ClusterReadOnly "cluster-read-only"
             "finish the switch with `ottla mirror switch` at the standby, \
              or run `ottla cluster writable` if this cluster should stay active";
-        /// Clients use more than half of a node's limit for connections or for their state. The problem names the clients that hold the
-        /// most, and says which of them are refused.
+        /// Clients use more than half of a node's limit for connections or for their state. The
+        /// problem names the clients that hold the most, and says which of them are refused.
         ClientLimitNear "client-limit-near"
             "correct or restart the application that holds the most, or raise the limit";
     }
     Notice {
-        /// One client holds unusually many connections, groups, members, producer ids, transactional ids, sessions or metric series.
+        /// One client holds unusually many connections, groups, members, producer ids,
+        /// transactional ids, sessions or metric series.
         ClientStateLarge "client-state-large"
             "check whether the application leaks; see docs/shared-clusters.md";
     }
     Warning {
-        /// The metrics and the console lack the lag of some groups, because a node has too many, or because two measurements in a row ran
-        /// out of time.
+        /// The metrics and the console lack the lag of some groups, because a node has too many, or
+        /// because two measurements in a row ran out of time.
         GroupLagIncomplete "group-lag-incomplete"
             "find unused groups with `ottla group list --state Empty` and delete them with `ottla group delete`, \
              or lower offsets.retention.minutes";
-        /// A transaction has been open for 20 s longer than `transaction.max.timeout.ms`. Compaction and `read_committed` consumers stop at
-        /// it.
+        /// A transaction has been open for 20 s longer than `transaction.max.timeout.ms`.
+        /// Compaction and `read_committed` consumers stop at it.
         TransactionHanging "transaction-hanging"
             "find the transaction with `ottla txn list --hanging`, and end it with `ottla txn abort`";
         /// The retention or compaction of a log has stopped. The message names the reason.
@@ -285,13 +304,15 @@ codes! {
             "see \"When a log keeps growing\" in docs/troubleshooting.md";
     }
     Error {
-        /// A broker is still checking its logs after a crash. It does not serve them yet, and may find damage.
+        /// A broker is still checking its logs after a crash. It does not serve them yet, and may
+        /// find damage.
         LogsRecovering "logs-recovering"
             "wait for the broker, for example with `ottla cluster health --wait`";
     }
     Warning {
-        /// A partition's only replica may have lost its last records in a crash. The usual cause is a write that a power failure left
-        /// unfinished, which costs no synced record. The node cannot tell that from damage.
+        /// A partition's only replica may have lost its last records in a crash. The usual cause is
+        /// a write that a power failure left unfinished, which costs no synced record. The node
+        /// cannot tell that from damage.
         RecordsInDoubt "records-in-doubt"
             "have the producers check their last records from before the crash; see \"Records may be lost\" in docs/disks.md";
     }
@@ -309,7 +330,8 @@ codes! {
 }
 
 impl Code {
-    /// How long a problem must last before it is listed. An ordinary failover causes these problems for a shorter time.
+    /// How long a problem must last before it is listed. An ordinary failover causes these problems
+    /// for a shorter time.
     pub(super) const fn grace(self) -> Duration {
         match self {
             Self::LeaderUnreachable | Self::TransactionStuck | Self::QueueStalled => {

@@ -1,4 +1,5 @@
-//! Holds the current problems of one node. Each problem belongs to a [`Reporter`], so none outlives the work that it is about.
+//! Holds the current problems of one node. Each problem belongs to a [`Reporter`], so none outlives
+//! the work that it is about.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -14,7 +15,8 @@ use crate::clock;
 #[derive(Clone, Debug, Default)]
 pub struct Problems(Arc<Mutex<BTreeMap<u64, Report>>>);
 
-/// The part of the list that one component or task owns. Dropping it ends its problems. It takes no lock while it has none.
+/// The part of the list that one component or task owns. Dropping it ends its problems. It takes no
+/// lock while it has none.
 #[derive(Debug)]
 pub struct Reporter {
     list: Problems,
@@ -36,7 +38,8 @@ impl Problems {
         }
     }
 
-    /// The current problems. `node` is the id of this node, which a problem affects unless it names other resources.
+    /// The current problems. `node` is the id of this node, which a problem affects unless it names
+    /// other resources.
     pub fn list(&self, node: i32) -> Listing {
         self.list_at(node, clock::mono())
     }
@@ -80,7 +83,8 @@ impl Reporter {
         }
     }
 
-    /// Replaces the reporter's problems. One that continues keeps its age. `unchecked` says what the reporter does not know yet.
+    /// Replaces the reporter's problems. One that continues keeps its age. `unchecked` says what
+    /// the reporter does not know yet.
     pub fn replace(&mut self, problems: Vec<Problem>, unchecked: Vec<String>) {
         if problems.is_empty() && unchecked.is_empty() {
             return self.clear();

@@ -1,6 +1,7 @@
 //! Decides a backup's moment, and whether its cut is complete (B1).
 //!
-//! A partition counts only if the image from after the cut confirms that its leader or coordinator was the current one.
+//! A partition counts only if the image from after the cut confirms that its leader or coordinator
+//! was the current one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -219,7 +220,8 @@ fn check_ready(image: &MetadataImage, key: ReplicaKey, state: &PartitionImage) -
     Ok(())
 }
 
-/// A backup must depend neither on a remote log whose tiering was switched off, nor on the prefix from which the cluster was restored.
+/// A backup must depend neither on a remote log whose tiering was switched off, nor on the prefix
+/// from which the cluster was restored.
 fn has_own_remote_log(image: &MetadataImage, key: ReplicaKey, log: &LogBackup) -> bool {
     log.tier
         .is_none_or(|remote_log| image.is_tiered(key.topic) && remote_log.inherited_bytes == 0)

@@ -18,18 +18,21 @@ pub(crate) enum Objection {
 pub(crate) struct Log {
     pub(crate) local_start: Offset,
     pub(crate) high_watermark: Offset,
-    /// The log's end when its leader was elected. The previous leader may have committed everything below it.
+    /// The log's end when its leader was elected. The previous leader may have committed everything
+    /// below it.
     pub(crate) epoch_start: Offset,
     /// The offsets of the recorded remote log.
     pub(crate) remote_log: Option<Range<Offset>>,
     /// The highest offset in an object of the remote log that is known to be lost.
     pub(crate) last_lost: Option<Offset>,
-    /// Whether the store may have a longer remote log, which the metadata have forgotten in a recovery.
+    /// Whether the store may have a longer remote log, which the metadata have forgotten in a
+    /// recovery.
     pub(crate) may_have_more: bool,
 }
 
 impl Log {
-    /// The offsets that the backup copies. For earlier offsets, the backup references the remote log.
+    /// The offsets that the backup copies. For earlier offsets, the backup references the remote
+    /// log.
     pub(crate) fn judge(&self) -> Result<Range<Offset>, Objection> {
         let start = self
             .remote_log
@@ -48,7 +51,8 @@ impl Log {
         Ok(start..self.high_watermark)
     }
 
-    /// Where the log continues after a restore if the backup leaves out its records. No group can have read beyond that offset.
+    /// Where the log continues after a restore if the backup leaves out its records. No group can
+    /// have read beyond that offset.
     pub(crate) fn end_if_excluded(&self) -> Offset {
         self.high_watermark.max(self.epoch_start)
     }

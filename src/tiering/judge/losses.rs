@@ -1,4 +1,5 @@
-//! Decides when an object no longer counts as lost, when uploads belong to another history, and when a backup may fill a hole.
+//! Decides when an object no longer counts as lost, when uploads belong to another history, and
+//! when a backup may fill a hole.
 
 use std::collections::BTreeSet;
 
@@ -81,7 +82,8 @@ pub(crate) enum Cleaning {
 }
 
 impl Cleaning {
-    /// B4: whether the cleaner may have dropped a later tombstone, so that the backup's records would bring an erased value back.
+    /// B4: whether the cleaner may have dropped a later tombstone, so that the backup's records
+    /// would bring an erased value back.
     pub(crate) fn may_revive(self) -> bool {
         match self {
             Self::Unknown {

@@ -21,7 +21,8 @@ pub(crate) enum Wait {
     Disabled,
     TooEarly,
     ClockInDoubt,
-    /// The cluster still copies tiered records from the prefix that it was restored from, so a backup would be partial.
+    /// The cluster still copies tiered records from the prefix that it was restored from, so a
+    /// backup would be partial.
     Copying,
     /// The metadata may have forgotten objects, so only an operator may sweep.
     Held,
@@ -70,7 +71,8 @@ impl Schedule {
         }
     }
 
-    /// The cluster keeps trying for a complete backup, but its schedule stores only one partial backup in each interval.
+    /// The cluster keeps trying for a complete backup, but its schedule stores only one partial
+    /// backup in each interval.
     pub(crate) fn may_be_partial(&self, is_periodic: bool) -> bool {
         let is_repeated = is_periodic && self.has_partial_within(self.interval);
         self.allows_partial && !is_repeated

@@ -1,4 +1,5 @@
-//! Decides which prefix in the store is the cluster's, and whether a broker has proved that the others share it (B2, decision 0046).
+//! Decides which prefix in the store is the cluster's, and whether a broker has proved that the
+//! others share it (B2, decision 0046).
 
 use ottla_metadata::BrokerId;
 use ottla_metadata::remote::RemoteStore;

@@ -1,4 +1,5 @@
-//! Decides how much a sweep may delete. Only an operator's order goes beyond what all brokers agree on (decision 0046).
+//! Decides how much a sweep may delete. Only an operator's order goes beyond what all brokers agree
+//! on (decision 0046).
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! Chooses the backup from which a topic is restored. Pure.
 //!
-//! A name may have belonged to several topics. The newest one is often a successor that a producer has created by accident, so the
-//! operator has to choose.
+//! A name may have belonged to several topics. The newest one is often a successor that a producer
+//! has created by accident, so the operator has to choose.
 
 use ottla_metadata::TopicId;
 
@@ -77,7 +77,8 @@ pub(super) fn choose(backups: &[Content], trusted: usize) -> Verdict {
     Verdict::NoBackup
 }
 
-/// For each topic, the newest backup that has all its records, or else the newest one that has the topic.
+/// For each topic, the newest backup that has all its records, or else the newest one that has the
+/// topic.
 fn best_of_each_topic(backups: &[Content]) -> Vec<usize> {
     let mut seen = Vec::new();
     let mut best = Vec::new();

@@ -22,7 +22,8 @@ const BUDGET: u64 = 1 << 30;
 const MANIFEST_COST: u64 = 128 << 10;
 const LOG_COST: u64 = 4 << 10;
 
-/// Estimates what it costs to look for damage and to read the groups. Objects that backups share count once.
+/// Estimates what it costs to look for damage and to read the groups. Objects that backups share
+/// count once.
 #[derive(Default)]
 struct Costs {
     spent: u64,

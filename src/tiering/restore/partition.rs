@@ -1,4 +1,5 @@
-//! Copies one partition from a backup into the log of its leader. The followers replicate it as usual.
+//! Copies one partition from a backup into the log of its leader. The followers replicate it as
+//! usual.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use super::places::Listed;
 use crate::partition::{Partition, offset};
 use crate::{Agent, local_error, rounds};
 
-/// The leader appends about this much and then waits for its followers, which would otherwise fall out of the ISR.
+/// The leader appends about this much and then waits for its followers, which would otherwise fall
+/// out of the ISR.
 const APPEND_BYTES: usize = 1 << 20;
 const COMMIT_WITHIN: Duration = Duration::from_secs(30);
 const COMMIT_POLL: Duration = Duration::from_millis(2);

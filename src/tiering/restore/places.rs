@@ -21,7 +21,8 @@ use ottla_remote::{Bucket, Cloud, Limits, Result};
 use crate::connection::Connection;
 use crate::{Agent, local_error, losses, transfers};
 
-/// The old store may be gone, which must not hold up a restore from the cluster's own backups for long.
+/// The old store may be gone, which must not hold up a restore from the cluster's own backups for
+/// long.
 const SEARCH_WITHIN: Duration = Duration::from_secs(30);
 
 /// A prefix with backups.
@@ -122,7 +123,8 @@ pub(super) async fn of_restore(agent: &Agent, id: i64) -> Result<Listed> {
     })
 }
 
-/// The number of restores and recoveries that the cluster had gone through when it reached this generation.
+/// The number of restores and recoveries that the cluster had gone through when it reached this
+/// generation.
 const fn era(generation: u64) -> u64 {
     generation / GENERATION_MARGIN
 }

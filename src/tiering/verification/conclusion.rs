@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn a_failed_read_counts_unless_a_sweep_explains_it() {
-        // The single backup, whether a sweep has run, whether the dry run confirms the loss, and what is reported.
+        // The single backup, whether a sweep has run, whether the dry run confirms the loss, and
+        // what is reported.
         for (only, was_swept, is_confirmed, expected) in [
             (None, false, true, vec!["backup", "object"]),
             (None, false, false, vec!["object"]),

@@ -1,4 +1,5 @@
-//! The bytes of docs/formats/consumer-offsets.md; tests/clients/codec compares random ones with Kafka's own classes.
+//! The bytes of docs/formats/consumer-offsets.md; tests/clients/codec compares random ones with
+//! Kafka's own classes.
 
 use std::fmt::Debug;
 

@@ -1,6 +1,7 @@
 //! Builds a batch from records. Its uses include the CLI's producer, transaction markers and tests.
 //!
-//! As in the Java client, the base timestamp is the first record's timestamp, and the maximum timestamp is the highest among the records.
+//! As in the Java client, the base timestamp is the first record's timestamp, and the maximum
+//! timestamp is the highest among the records.
 
 use super::compression::{CompressError, Compression, CompressionLevels};
 use super::header::{Attributes, BatchHeader, HEADER_SIZE, TimestampType};
@@ -15,7 +16,8 @@ pub enum BuildError {
     /// The batch has no records.
     #[error("a batch needs a record")]
     Empty,
-    /// A record or the batch is too large for its length field, or the next offset delta would overflow.
+    /// A record or the batch is too large for its length field, or the next offset delta would
+    /// overflow.
     #[error("a batch or a record is larger than 2 GiB")]
     TooLarge,
     /// An offset delta is negative, or not greater than the previous delta.
@@ -51,11 +53,13 @@ pub struct ProducerStamp {
     pub id: ProducerId,
     /// The producer epoch.
     pub epoch: ProducerEpoch,
-    /// The sequence of the batch's first record, or `None` if the batch has no sequence, as for a control batch.
+    /// The sequence of the batch's first record, or `None` if the batch has no sequence, as for a
+    /// control batch.
     pub base_sequence: Option<Sequence>,
 }
 
-/// A commit or abort marker, which ends a transaction in one partition. It is the only record of its control batch.
+/// A commit or abort marker, which ends a transaction in one partition. It is the only record of
+/// its control batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTxnMarker {
     /// True for a commit, false for an abort.
@@ -88,9 +92,11 @@ impl EndTxnMarker {
         [v0, v1, e0, e1, e2, e3]
     }
 
-    /// Decodes the key and value of a control record. Returns `None` if the record is not a valid transaction marker.
+    /// Decodes the key and value of a control record. Returns `None` if the record is not a valid
+    /// transaction marker.
     ///
-    /// Marker versions above 0 are accepted, because a new version must keep the existing fields in place.
+    /// Marker versions above 0 are accepted, because a new version must keep the existing fields in
+    /// place.
     pub fn decode(key: Option<&[u8]>, value: Option<&[u8]>) -> Option<Self> {
         let mut key = crate::cursor::Cursor::new(key?);
         let version = key.i16()?;
@@ -150,7 +156,8 @@ impl BatchBuilder {
         }
     }
 
-    /// Returns a builder for the control batch that ends a transaction of `producer`. The builder already contains `marker`.
+    /// Returns a builder for the control batch that ends a transaction of `producer`. The builder
+    /// already contains `marker`.
     ///
     /// # Errors
     /// Never fails in practice, because a marker has a small, fixed size.
@@ -229,7 +236,8 @@ impl BatchBuilder {
         self.append_at(delta, record)
     }
 
-    /// Adds a record at the base offset plus `delta`. This allows gaps between offsets, like those that compaction leaves.
+    /// Adds a record at the base offset plus `delta`. This allows gaps between offsets, like those
+    /// that compaction leaves.
     ///
     /// # Errors
     /// - [`BuildError::OffsetDelta`] if `delta` is negative or not greater than the previous delta.
@@ -292,7 +300,8 @@ impl BatchBuilder {
         assemble_batch(self.header, &self.body, codec, &self.levels)
     }
 
-    /// Encodes the batch with the timestamp type `LogAppendTime`, so that consumers see `append_time` as the timestamp of each record.
+    /// Encodes the batch with the timestamp type `LogAppendTime`, so that consumers see
+    /// `append_time` as the timestamp of each record.
     ///
     /// # Errors
     /// As [`Self::build`].
@@ -305,7 +314,8 @@ impl BatchBuilder {
     }
 }
 
-/// Builds a batch from `header` and the uncompressed records in `body`. Sets the header's size, codec and CRC.
+/// Builds a batch from `header` and the uncompressed records in `body`. Sets the header's size,
+/// codec and CRC.
 pub(super) fn assemble_batch(
     header: BatchHeader,
     body: &[u8],
@@ -317,8 +327,8 @@ pub(super) fn assemble_batch(
     fill_in_batch_header(header, out, codec)
 }
 
-/// Completes a batch by writing `header` to the start of `out`. `out` must consist of `HEADER_SIZE` placeholder bytes, followed by the
-/// records. The records must already be compressed with `codec`.
+/// Completes a batch by writing `header` to the start of `out`. `out` must consist of `HEADER_SIZE`
+/// placeholder bytes, followed by the records. The records must already be compressed with `codec`.
 pub(crate) fn fill_in_batch_header(
     mut header: BatchHeader,
     mut out: Vec<u8>,
@@ -336,7 +346,8 @@ pub(crate) fn fill_in_batch_header(
     Ok(out)
 }
 
-/// Encodes one record and appends it to `out`. Returns `None` if a length does not fit an `i32`. `out` may then hold a part of the record.
+/// Encodes one record and appends it to `out`. Returns `None` if a length does not fit an `i32`.
+/// `out` may then hold a part of the record.
 fn write_record(
     out: &mut Vec<u8>,
     record: &NewRecord<'_>,

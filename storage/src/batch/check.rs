@@ -1,7 +1,9 @@
-//! Checks batches that a leader has already accepted, for example when a follower appends them or when recovery reads them.
+//! Checks batches that a leader has already accepted, for example when a follower appends them or
+//! when recovery reads them.
 //!
-//! The check allows the offset gaps and empty batches that compaction leaves. It enforces the storage invariants S2 (offsets increase),
-//! S3 (leader epochs never decrease) and S4 (the CRC matches).
+//! The check allows the offset gaps and empty batches that compaction leaves. It enforces the
+//! storage invariants S2 (offsets increase), S3 (leader epochs never decrease) and S4 (the CRC
+//! matches).
 
 use super::view::BatchView;
 use crate::ids::{LeaderEpoch, Offset};
@@ -41,7 +43,8 @@ pub enum CheckError {
         /// The batch's base offset.
         found: Offset,
     },
-    /// The batch's leader epoch is lower than the previous batch's. A missing epoch counts as lower than any other.
+    /// The batch's leader epoch is lower than the previous batch's. A missing epoch counts as lower
+    /// than any other.
     #[error(
         "the batch at offset {base} has leader epoch {found:?}, which cannot follow epoch {last}"
     )]
@@ -63,7 +66,8 @@ pub struct LogOrder {
 }
 
 impl LogOrder {
-    /// Creates a checker for a log whose end offset is `next_offset` and whose last leader epoch is `last_epoch`.
+    /// Creates a checker for a log whose end offset is `next_offset` and whose last leader epoch is
+    /// `last_epoch`.
     pub const fn new(next_offset: Offset, last_epoch: Option<LeaderEpoch>) -> Self {
         Self {
             next_offset,

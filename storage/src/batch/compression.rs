@@ -1,9 +1,10 @@
 //! The four compression codecs of the Kafka protocol.
 //!
-//! - Decompression never returns more bytes than the caller allows. The output buffer grows with the bytes that are actually decoded, not
-//!   with a size that the input declares.
-//! - Compression uses the Java client's formats: gzip, snappy in the Xerial framing, LZ4 frames of independent 64 KiB blocks, and zstd.
-//!   Decompression also accepts snappy as a single unframed block.
+//! - Decompression never returns more bytes than the caller allows. The output buffer grows with
+//!   the bytes that are actually decoded, not with a size that the input declares.
+//! - Compression uses the Java client's formats: gzip, snappy in the Xerial framing, LZ4 frames of
+//!   independent 64 KiB blocks, and zstd. Decompression also accepts snappy as a single unframed
+//!   block.
 
 use std::borrow::Cow;
 use std::io::{self, Read, Write};
@@ -114,7 +115,8 @@ impl Compression {
         }
     }
 
-    /// The codec's name in a producer's `compression.type`. Topic configs use the same names, except `uncompressed` for `none`.
+    /// The codec's name in a producer's `compression.type`. Topic configs use the same names,
+    /// except `uncompressed` for `none`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -135,7 +137,8 @@ impl Compression {
         }
     }
 
-    /// The estimated CPU cost of compression per input byte. A cost of 1 is the cost of decompressing one byte with LZ4.
+    /// The estimated CPU cost of compression per input byte. A cost of 1 is the cost of
+    /// decompressing one byte with LZ4.
     pub(crate) const fn compression_cost_per_byte(self) -> usize {
         match self {
             Self::None => 1,
@@ -166,7 +169,8 @@ impl Compression {
         Ok(())
     }
 
-    /// Decompresses `body` into at most `size_max` bytes. An uncompressed body is borrowed instead of copied.
+    /// Decompresses `body` into at most `size_max` bytes. An uncompressed body is borrowed instead
+    /// of copied.
     ///
     /// # Errors
     /// See [`DecompressError`].
@@ -178,7 +182,8 @@ impl Compression {
         if self == Self::None && body.len() <= size_max {
             return Ok(Cow::Borrowed(body));
         }
-        // Read one byte beyond the limit, to distinguish output that exceeds the limit from output that exactly reaches it.
+        // Read one byte beyond the limit, to distinguish output that exceeds the limit from output
+        // that exactly reaches it.
         let limit = u64::try_from(size_max)
             .unwrap_or(u64::MAX)
             .saturating_add(1);
@@ -233,7 +238,8 @@ impl Compressor {
         })
     }
 
-    /// The current size of the output buffer. It does not include data that the codec is still buffering.
+    /// The current size of the output buffer. It does not include data that the codec is still
+    /// buffering.
     pub(crate) fn output_size(&self) -> usize {
         match self {
             Self::Plain(out) => out.len(),
@@ -355,7 +361,8 @@ mod tests {
             size in 0..100_000_usize,
             seed in any::<u64>(),
         ) {
-            // Generate the bytes from a seed, because a proptest strategy for each byte would take longer than the codecs.
+            // Generate the bytes from a seed, because a proptest strategy for each byte would take
+            // longer than the codecs.
             let next = |it: &u64| Some(it.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1));
             let states = std::iter::successors(Some(seed), next).take(size);
             let body: Vec<u8> = states.map(|it| it.to_be_bytes()[0] >> 6).collect();
@@ -372,7 +379,8 @@ mod tests {
             }
         }
 
-        /// Random bytes rarely pass a codec's magic number check, so this test damages a valid stream instead.
+        /// Random bytes rarely pass a codec's magic number check, so this test damages a valid
+        /// stream instead.
         #[test]
         fn decompressing_a_damaged_stream_never_panics(
             body in proptest::collection::vec(0..3_u8, 1..3000),

@@ -1,7 +1,8 @@
 //! Two kinds of batch that cover a range of offsets but contain no records.
 //!
 //! - A *filler* is a valid empty batch, like the empty batches that compaction leaves.
-//! - A *placeholder* marks lost records. It is a filler with an inverted CRC, so readers get an error instead of silently skipping ahead.
+//! - A *placeholder* marks lost records. It is a filler with an inverted CRC, so readers get an
+//!   error instead of silently skipping ahead.
 
 use std::ops::Range;
 
@@ -9,11 +10,12 @@ use super::header::{Attributes, BatchHeader, HEADER_SIZE};
 use super::view::{BatchView, compute_batch_crc};
 use crate::ids::{LeaderEpoch, Offset};
 
-/// The maximum number of offsets that one empty batch may cover. The limit exists because a batch's last offset delta is an `i32`.
+/// The maximum number of offsets that one empty batch may cover. The limit exists because a batch's
+/// last offset delta is an `i32`.
 pub(crate) const OFFSETS_PER_BATCH_MAX: u64 = i32::MAX as u64;
 
-/// Encodes a filler, which is a valid batch that covers `offsets` but has no records. The range must not be empty or longer than
-/// [`OFFSETS_PER_BATCH_MAX`].
+/// Encodes a filler, which is a valid batch that covers `offsets` but has no records. The range
+/// must not be empty or longer than [`OFFSETS_PER_BATCH_MAX`].
 pub(crate) fn encode_offset_gap_filler(
     offsets: &Range<Offset>,
     epoch: Option<LeaderEpoch>,
@@ -21,11 +23,13 @@ pub(crate) fn encode_offset_gap_filler(
     encode_empty_batch(offsets, epoch, |crc| crc)
 }
 
-/// Returns a copy of the filler (empty batch) `batch`, shortened so that it starts at the log end offset `end`.
-/// Returns `None` unless `batch` is a valid filler that covers both `end - 1` and `end`.
+/// Returns a copy of the filler (empty batch) `batch`, shortened so that it starts at the log end
+/// offset `end`. Returns `None` unless `batch` is a valid filler that covers both `end - 1` and
+/// `end`.
 ///
-/// For example, the leader has a filler for offsets 10 to 19, and a follower's log end offset is 15. The whole filler would overlap the
-/// follower's log, so the follower appends a filler for offsets 15 to 19.
+/// For example, the leader has a filler for offsets 10 to 19, and a follower's log end offset
+/// is 15. The whole filler would overlap the follower's log, so the follower appends a filler for
+/// offsets 15 to 19.
 pub(crate) fn trim_filler_to_start_at(
     batch: &BatchView<'_>,
     end: Offset,
@@ -36,8 +40,8 @@ pub(crate) fn trim_filler_to_start_at(
         .then(|| encode_offset_gap_filler(&(end..header.next_offset()), header.leader_epoch()))
 }
 
-/// Encodes a placeholder, which marks the records at `offsets` as lost. A placeholder is an empty batch with an inverted CRC. The range
-/// must not be empty or longer than `OFFSETS_PER_BATCH_MAX`.
+/// Encodes a placeholder, which marks the records at `offsets` as lost. A placeholder is an empty
+/// batch with an inverted CRC. The range must not be empty or longer than `OFFSETS_PER_BATCH_MAX`.
 pub(crate) fn encode_lost_records_placeholder(
     offsets: &Range<Offset>,
     epoch: Option<LeaderEpoch>,
@@ -52,7 +56,8 @@ fn encode_empty_batch(
 ) -> [u8; HEADER_SIZE] {
     let count = offsets.end.since(offsets.start).unwrap_or(0);
     if !(1..=OFFSETS_PER_BATCH_MAX).contains(&count) {
-        // The range is empty or too long. Return bytes that fail to parse, so that wrong offsets cannot enter a log (invariant S2).
+        // The range is empty or too long. Return bytes that fail to parse, so that wrong offsets
+        // cannot enter a log (invariant S2).
         return [0; HEADER_SIZE];
     }
     let mut header = BatchHeader {
@@ -88,8 +93,9 @@ pub(crate) fn is_lost_records_placeholder(batch: &BatchView<'_>) -> bool {
 mod tests {
     use super::*;
 
-    /// A filler is an empty batch that stands for a range of offsets. If no batch can represent the range, the encoded bytes must be
-    /// invalid. A valid batch with wrong offsets would be worse, because it could break invariant S2 (offsets increase).
+    /// A filler is an empty batch that stands for a range of offsets. If no batch can represent the
+    /// range, the encoded bytes must be invalid. A valid batch with wrong offsets would be worse,
+    /// because it could break invariant S2 (offsets increase).
     #[test]
     fn s2_a_filler_for_an_empty_or_oversized_range_is_invalid() {
         for (count, is_valid) in [

@@ -1,9 +1,11 @@
 //! Removes records from a batch, for compaction.
 //!
-//! The new batch has the same offsets, sequences, epochs and producer id. If any record remains, the batch also keeps its codec.
+//! The new batch has the same offsets, sequences, epochs and producer id. If any record remains,
+//! the batch also keeps its codec.
 //!
-//! The remaining records are normally copied byte for byte. When compaction sets the batch's delete horizon, their timestamp deltas are
-//! rewritten, because the horizon is stored in the base timestamp field.
+//! The remaining records are normally copied byte for byte. When compaction sets the batch's delete
+//! horizon, their timestamp deltas are rewritten, because the horizon is stored in the base
+//! timestamp field.
 
 use super::builder::{BuildError, assemble_batch};
 use super::compression::{Compression, CompressionLevels};
@@ -12,8 +14,9 @@ use super::record::RawRecord;
 use super::varint::{varint_size, write_i32, write_i64};
 use crate::time::WallMillis;
 
-/// Rebuilds a batch with only the records in `kept`, which must not be empty. If `horizon` is given, it is stored in the batch as the time
-/// from which the cleaner may remove the batch's tombstones and transaction markers.
+/// Rebuilds a batch with only the records in `kept`, which must not be empty. If `horizon` is
+/// given, it is stored in the batch as the time from which the cleaner may remove the batch's
+/// tombstones and transaction markers.
 ///
 /// # Errors
 /// [`BuildError`]: the codec failed, or the batch has become too large.
@@ -43,12 +46,14 @@ pub(crate) fn rebuild_with_records(
             body.extend_from_slice(raw.bytes);
         }
     }
-    // The default is never used, because an unknown codec would already have caused an error when the records were read.
+    // The default is never used, because an unknown codec would already have caused an error when
+    // the records were read.
     let codec = header.attributes.compression().unwrap_or_default();
     assemble_batch(out, &body, codec, &CompressionLevels::default())
 }
 
-/// Rebuilds a batch without any records. The header keeps its offsets, sequences, producer and delete horizon.
+/// Rebuilds a batch without any records. The header keeps its offsets, sequences, producer and
+/// delete horizon.
 ///
 /// # Errors
 /// Never fails in practice, because the result is only a header.
@@ -61,7 +66,8 @@ pub(crate) fn rebuild_without_records(header: &BatchHeader) -> Result<Vec<u8>, B
     assemble_batch(out, &[], Compression::None, &CompressionLevels::default())
 }
 
-/// Writes a record with its timestamp delta relative to `base`. Returns `None` if the record has become too large.
+/// Writes a record with its timestamp delta relative to `base`. Returns `None` if the record has
+/// become too large.
 fn write_record_with_new_base_timestamp(
     out: &mut Vec<u8>,
     raw: &RawRecord<'_>,

@@ -1,7 +1,8 @@
 //! The 61-byte header of a record batch.
 //!
-//! A [`BatchHeader`] is a decoded copy, which is cheap to make and can outlive the buffer. Decoding validates only the magic byte, the
-//! length and the base offset. Do not assume that the other fields are valid.
+//! A [`BatchHeader`] is a decoded copy, which is cheap to make and can outlive the buffer. Decoding
+//! validates only the magic byte, the length and the base offset. Do not assume that the other
+//! fields are valid.
 
 use super::compression::{Compression, UnknownCompression};
 use super::view::BatchError;
@@ -9,15 +10,18 @@ use crate::cursor::Cursor;
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
 
-/// The combined size in bytes of a batch's first two fields, the base offset and the length. The length field does not count these bytes.
+/// The combined size in bytes of a batch's first two fields, the base offset and the length. The
+/// length field does not count these bytes.
 pub const LENGTH_PREFIX_SIZE: usize = 12;
 /// The size of a batch header in bytes.
 pub const HEADER_SIZE: usize = 61;
 
 pub(super) const MAGIC: i8 = 2;
-/// The byte position in a batch at which the CRC's input begins. The input extends to the end of the batch.
+/// The byte position in a batch at which the CRC's input begins. The input extends to the end of
+/// the batch.
 pub(crate) const CRC_INPUT_START: usize = 21;
-/// The number of bytes up to and including the magic byte. It is the same in every Kafka message format.
+/// The number of bytes up to and including the magic byte. It is the same in every Kafka message
+/// format.
 const MAGIC_END_POSITION: usize = 17;
 
 /// The source of a batch's timestamps.
@@ -25,7 +29,8 @@ const MAGIC_END_POSITION: usize = 17;
 pub enum TimestampType {
     /// The producer set a timestamp for each record.
     CreateTime,
-    /// The leader set the batch's maximum timestamp on append, and that timestamp applies to all records.
+    /// The leader set the batch's maximum timestamp on append, and that timestamp applies to all
+    /// records.
     LogAppendTime,
 }
 
@@ -77,7 +82,8 @@ impl Attributes {
         self.has_bit(Self::CONTROL_BATCH_BIT)
     }
 
-    /// Whether the base timestamp field holds a delete horizon, which is the time from which the cleaner may remove the batch's tombstones.
+    /// Whether the base timestamp field holds a delete horizon, which is the time from which the
+    /// cleaner may remove the batch's tombstones.
     pub const fn has_delete_horizon(self) -> bool {
         self.has_bit(Self::DELETE_HORIZON_BIT)
     }
@@ -142,10 +148,12 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Decodes the header at the start of `bytes`. The slice does not have to contain the batch's records.
+    /// Decodes the header at the start of `bytes`. The slice does not have to contain the batch's
+    /// records.
     ///
     /// # Errors
-    /// [`BatchError::Truncated`] if the header is incomplete. Any other error means that the batch is invalid, so more bytes will not help.
+    /// [`BatchError::Truncated`] if the header is incomplete. Any other error means that the batch
+    /// is invalid, so more bytes will not help.
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
         let size = Self::read_batch_size(bytes)?;
         let truncated = BatchError::Truncated {
@@ -156,7 +164,8 @@ impl BatchHeader {
         header.map_err(|offset| BatchError::NegativeBaseOffset { offset })
     }
 
-    /// Checks the length field and the magic byte, and returns the size of the whole batch. Reads only the first 17 bytes.
+    /// Checks the length field and the magic byte, and returns the size of the whole batch. Reads
+    /// only the first 17 bytes.
     fn read_batch_size(bytes: &[u8]) -> Result<usize, BatchError> {
         let truncated = BatchError::Truncated {
             have: bytes.len(),
@@ -182,8 +191,8 @@ impl BatchHeader {
             .ok_or(BatchError::Length { length })
     }
 
-    /// Decodes the header's fields. Returns `None` if the header is incomplete, and `Some(Err(base_offset))` if the base offset is
-    /// negative.
+    /// Decodes the header's fields. Returns `None` if the header is incomplete, and
+    /// `Some(Err(base_offset))` if the base offset is negative.
     fn read_fields(mut c: Cursor<'_>, size: usize) -> Option<Result<Self, i64>> {
         let base_offset = c.i64()?;
         let _length = c.i32()?;
@@ -245,14 +254,17 @@ impl BatchHeader {
         rest.is_empty().then_some(out)
     }
 
-    /// The first offset that the batch covers. Producers normally send 0, and the leader assigns the real offset on append.
+    /// The first offset that the batch covers. Producers normally send 0, and the leader assigns
+    /// the real offset on append.
     pub const fn base_offset(&self) -> Offset {
         self.base_offset
     }
 
-    /// The last offset that the batch covers, even if compaction has removed the record at that offset.
+    /// The last offset that the batch covers, even if compaction has removed the record at that
+    /// offset.
     ///
-    /// A negative last offset delta is treated as 0 here. [`LogOrder`](super::LogOrder) and validation reject a batch with such a delta.
+    /// A negative last offset delta is treated as 0 here. [`LogOrder`](super::LogOrder) and
+    /// validation reject a batch with such a delta.
     pub const fn last_offset(&self) -> Offset {
         self.base_offset
             .saturating_add(self.non_negative_last_offset_delta())
@@ -297,18 +309,21 @@ impl BatchHeader {
         self.last_offset_delta
     }
 
-    /// The time from which the cleaner may remove the batch's tombstones and transaction markers. `None` until the cleaner sets the time.
+    /// The time from which the cleaner may remove the batch's tombstones and transaction markers.
+    /// `None` until the cleaner sets the time.
     pub fn delete_horizon(&self) -> Option<WallMillis> {
         let is_horizon = self.attributes.has_delete_horizon();
         is_horizon.then_some(self.base_timestamp())
     }
 
-    /// The base of the records' timestamp deltas. If the batch has a delete horizon, this field holds the horizon.
+    /// The base of the records' timestamp deltas. If the batch has a delete horizon, this field
+    /// holds the horizon.
     pub const fn base_timestamp(&self) -> WallMillis {
         WallMillis::from_millis(self.base_timestamp)
     }
 
-    /// The highest record timestamp, as stated in the header. With `LogAppendTime`, it is the time at which the leader appended the batch.
+    /// The highest record timestamp, as stated in the header. With `LogAppendTime`, it is the time
+    /// at which the leader appended the batch.
     pub const fn max_timestamp(&self) -> WallMillis {
         WallMillis::from_millis(self.max_timestamp)
     }
@@ -323,7 +338,8 @@ impl BatchHeader {
         ProducerEpoch::from_wire(self.producer_epoch)
     }
 
-    /// The sequence number of the first offset. It is `None` for control batches and for producers that are not idempotent.
+    /// The sequence number of the first offset. It is `None` for control batches and for producers
+    /// that are not idempotent.
     pub const fn base_sequence(&self) -> Option<Sequence> {
         Sequence::from_wire(self.base_sequence)
     }
@@ -338,7 +354,8 @@ impl BatchHeader {
         }
     }
 
-    /// The record count that is stored in the header. This method does not compare it with the actual records.
+    /// The record count that is stored in the header. This method does not compare it with the
+    /// actual records.
     pub const fn record_count(&self) -> i32 {
         self.record_count
     }

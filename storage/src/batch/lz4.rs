@@ -1,9 +1,12 @@
 //! A streaming decoder for LZ4 frames.
 //!
-//! - A block is decompressed directly into the caller's buffer if that buffer can hold the frame's maximum block size.
+//! - A block is decompressed directly into the caller's buffer if that buffer can hold the frame's
+//!   maximum block size.
 //! - All checksums in a frame are verified. A frame without its end mark is rejected.
-//! - With `is_strict`, the input must be a single frame of independent blocks, because Kafka's Java clients can read nothing else.
-//! - Without `is_strict`, multiple frames and dependent blocks are accepted too, because existing logs may contain them.
+//! - With `is_strict`, the input must be a single frame of independent blocks, because Kafka's Java
+//!   clients can read nothing else.
+//! - Without `is_strict`, multiple frames and dependent blocks are accepted too, because existing
+//!   logs may contain them.
 
 use std::io;
 
@@ -15,7 +18,8 @@ use crate::cursor::Cursor;
 const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
 /// The number of bytes of earlier output that the decoder keeps for back-references.
 const WINDOW_SIZE: usize = 64 << 10;
-/// The top bit of a block's size field marks an uncompressed block. The other 31 bits hold the size.
+/// The top bit of a block's size field marks an uncompressed block. The other 31 bits hold the
+/// size.
 const UNCOMPRESSED_BLOCK_BIT: u32 = 1 << 31;
 
 const VERSION_MASK: u8 = 0b1100_0000;
@@ -34,7 +38,8 @@ pub(super) struct FrameDecoder<'a> {
     is_strict: bool,
     frame: Option<FrameDecodingState>,
     frame_count: usize,
-    /// Holds a decompressed block when the caller's buffer is too small. The caller has already received the first `self.read` bytes.
+    /// Holds a decompressed block when the caller's buffer is too small. The caller has already
+    /// received the first `self.read` bytes.
     block: Vec<u8>,
     read: usize,
 }
@@ -47,7 +52,8 @@ struct FrameDecodingState {
     /// The number of bytes decompressed so far.
     size: u64,
     hasher: XxHash32,
-    /// The last 64 KiB of output, to which the next block may refer. The window stays empty if the frame's blocks are independent.
+    /// The last 64 KiB of output, to which the next block may refer. The window stays empty if the
+    /// frame's blocks are independent.
     window: Vec<u8>,
 }
 
@@ -63,9 +69,11 @@ impl<'a> FrameDecoder<'a> {
         }
     }
 
-    /// Decodes the next frame header, block or end mark. Returns the number of bytes written to `out`, or `None` at the end of the input.
+    /// Decodes the next frame header, block or end mark. Returns the number of bytes written to
+    /// `out`, or `None` at the end of the input.
     ///
-    /// If `out` is smaller than the maximum block size, a block is decompressed into `self.block` instead, and the result is `Some(0)`.
+    /// If `out` is smaller than the maximum block size, a block is decompressed into `self.block`
+    /// instead, and the result is `Some(0)`.
     fn decode_next_frame_part(&mut self, out: &mut [u8]) -> io::Result<Option<usize>> {
         let Some(frame) = &mut self.frame else {
             if self.input.remaining() == 0 && (self.frame_count > 0 || !self.is_strict) {

@@ -1,7 +1,7 @@
 //! Overwrites header fields in an encoded batch, as a leader does before it appends the batch.
 //!
-//! The CRC covers neither the base offset nor the leader epoch, so these fields are cheap to set. Changing the attributes or the maximum
-//! timestamp requires recomputing the CRC over the batch.
+//! The CRC covers neither the base offset nor the leader epoch, so these fields are cheap to set.
+//! Changing the attributes or the maximum timestamp requires recomputing the CRC over the batch.
 
 use super::header::{Attributes, BatchHeader, TimestampType};
 use super::view::{BatchError, BatchView, compute_batch_crc};
@@ -77,7 +77,8 @@ impl<'a> BatchMut<'a> {
         self.write_field(CRC_POSITION, self.header.crc.to_be_bytes());
     }
 
-    /// Overwrites a header field. The field is always in bounds, because `parse` has checked that the header is complete.
+    /// Overwrites a header field. The field is always in bounds, because `parse` has checked that
+    /// the header is complete.
     fn write_field<const N: usize>(&mut self, at: usize, field: [u8; N]) {
         let place = self.bytes.get_mut(at..).and_then(<[u8]>::first_chunk_mut);
         if let Some(place) = place {

@@ -1,7 +1,8 @@
-//! Decodes the records of a batch. Keys, values and headers are borrowed, and duplicate headers are preserved.
+//! Decodes the records of a batch. Keys, values and headers are borrowed, and duplicate headers are
+//! preserved.
 //!
-//! The decoder checks every length field against the number of remaining bytes. Each record must be exactly as long as its length prefix
-//! says, and no bytes may follow the last record.
+//! The decoder checks every length field against the number of remaining bytes. Each record must be
+//! exactly as long as its length prefix says, and no bytes may follow the last record.
 
 use std::borrow::Cow;
 
@@ -59,12 +60,14 @@ pub enum RecordError {
         /// The largest allowed size of a record, in bytes.
         size_max: usize,
     },
-    /// Extra bytes follow the last record. The record count in the batch header determines which record is the last.
+    /// Extra bytes follow the last record. The record count in the batch header determines which
+    /// record is the last.
     #[error("{bytes} bytes follow the last of {count} records")]
     Trailing {
         /// The record count in the batch header.
         count: u32,
-        /// The number of bytes found after the last record. There may be more, if decompression stopped before the end of the batch.
+        /// The number of bytes found after the last record. There may be more, if decompression
+        /// stopped before the end of the batch.
         bytes: usize,
     },
     /// The record count in the batch header is negative.
@@ -76,8 +79,8 @@ pub enum RecordError {
 }
 
 impl BatchView<'_> {
-    /// Returns the batch's records, decompressed if necessary. Their uncompressed size must not exceed `size_max` bytes. Records that are
-    /// not compressed are borrowed.
+    /// Returns the batch's records, decompressed if necessary. Their uncompressed size must not
+    /// exceed `size_max` bytes. Records that are not compressed are borrowed.
     ///
     /// # Errors
     /// See [`RecordsError`]. Retrying does not help.
@@ -143,9 +146,11 @@ pub struct Record<'a> {
     pub attributes: i8,
     /// The key, or `None` for a null key. An empty key is not null.
     pub key: Option<&'a [u8]>,
-    /// The value, or `None` for a null value. In a compacted topic, a null value makes the record a tombstone.
+    /// The value, or `None` for a null value. In a compacted topic, a null value makes the record a
+    /// tombstone.
     pub value: Option<&'a [u8]>,
-    /// The record's headers, in the order in which the producer sent them. Several headers may have the same key.
+    /// The record's headers, in the order in which the producer sent them. Several headers may have
+    /// the same key.
     pub headers: Headers<'a>,
 }
 
@@ -158,7 +163,8 @@ pub struct Header<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// The headers of one record. Their encoding has been validated, so iterating over them cannot fail.
+/// The headers of one record. Their encoding has been validated, so iterating over them cannot
+/// fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Headers<'a> {
     bytes: &'a [u8],
@@ -232,7 +238,8 @@ pub(crate) struct RawRecord<'a> {
 }
 
 impl<'a> RawRecord<'a> {
-    /// Splits the encoded record around its timestamp delta. Returns the attributes byte before the delta, and all bytes after the delta.
+    /// Splits the encoded record around its timestamp delta. Returns the attributes byte before the
+    /// delta, and all bytes after the delta.
     pub(super) fn attributes_and_bytes_after_timestamp(&self) -> Option<(i8, &'a [u8])> {
         let mut c = Cursor::new(self.bytes);
         let attributes = c.i8()?;
@@ -305,7 +312,8 @@ impl<'a> Records<'a> {
             .ok_or(RecordError::OffsetDelta { index, delta })?;
         let timestamp = match self.header.attributes().timestamp_type() {
             TimestampType::LogAppendTime => self.header.max_timestamp(),
-            // Wrap on overflow as Java does, so that the broker and the clients compute the same timestamp.
+            // Wrap on overflow as Java does, so that the broker and the clients compute the same
+            // timestamp.
             TimestampType::CreateTime => WallMillis::from_millis(
                 self.header
                     .base_timestamp()
@@ -348,7 +356,8 @@ impl<'a> RecordWithDeltas<'a> {
     }
 }
 
-/// Reads a length-prefixed byte string. Returns `Some(None)` for null (length -1), and `None` if the input is malformed.
+/// Reads a length-prefixed byte string. Returns `Some(None)` for null (length -1), and `None` if
+/// the input is malformed.
 #[expect(
     clippy::option_option,
     reason = "null is a value of the format, the end is not"
@@ -360,7 +369,8 @@ fn read_nullable_bytes<'a>(c: &mut Cursor<'a>) -> Option<Option<&'a [u8]>> {
     }
 }
 
-/// Reads the headers of a record, or returns `None` if they are malformed. Every header is validated here, so iterating cannot fail later.
+/// Reads the headers of a record, or returns `None` if they are malformed. Every header is
+/// validated here, so iterating cannot fail later.
 fn read_record_headers<'a>(c: &mut Cursor<'a>) -> Option<Headers<'a>> {
     let count = u32::try_from(read_i32(c)?).ok()?;
     let start = c.rest();

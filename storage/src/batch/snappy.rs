@@ -1,11 +1,15 @@
-//! Snappy compression with the stream framing of the Xerial library (snappy-java), which Kafka's Java client uses.
+//! Snappy compression with the stream framing of the Xerial library (snappy-java), which Kafka's
+//! Java client uses.
 //!
-//! - A stream is a 16-byte header followed by chunks. Each chunk is a big-endian length followed by a raw snappy block.
+//! - A stream is a 16-byte header followed by chunks. Each chunk is a big-endian length followed by
+//!   a raw snappy block.
 //! - The writer compresses at most 32 KiB of input into each chunk.
 //! - The decoder accepts concatenated streams, so the header may appear again between two chunks.
-//! - Input that does not start with the header is read as one raw snappy block. This is the format that librdkafka sends.
-//! - A block that does not fit the caller's buffer is decompressed incrementally. The decoder keeps 1 MiB of earlier output for
-//!   back-references, which is ample because common encoders look back at most 64 KiB.
+//! - Input that does not start with the header is read as one raw snappy block. This is the format
+//!   that librdkafka sends.
+//! - A block that does not fit the caller's buffer is decompressed incrementally. The decoder keeps
+//!   1 MiB of earlier output for back-references, which is ample because common encoders look back
+//!   at most 64 KiB.
 
 use std::io::{self, Read, Write};
 
@@ -15,7 +19,8 @@ const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 /// The format version and the minimum compatible version, which are both 1.
 const HEADER_VERSION_FIELDS: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
 const CHUNK_INPUT_SIZE: usize = 32 * 1024;
-/// A block that declares a higher compression ratio than this is rejected as invalid. Valid snappy data stays well below it.
+/// A block that declares a higher compression ratio than this is rejected as invalid. Valid snappy
+/// data stays well below it.
 const COMPRESSION_RATIO_MAX: usize = 64;
 /// How many bytes of recent output `LargeBlockDecoder` keeps for back-references.
 const WINDOW_SIZE: usize = 1 << 20;
@@ -145,7 +150,8 @@ impl Read for BlockDecoder<'_> {
                 self.long = Some(LargeBlockDecoder::new(block, size));
                 continue;
             };
-            // Decode the block even if its declared size is 0. Otherwise an invalid block could enter the log and make consumers fail.
+            // Decode the block even if its declared size is 0. Otherwise an invalid block could
+            // enter the log and make consumers fail.
             let count = snap::raw::Decoder::new().decompress(block, room)?;
             if count > 0 {
                 return Ok(count);
@@ -162,13 +168,15 @@ struct LargeBlockDecoder<'a> {
     left: usize,
     /// The number of bytes of the current literal that remain to be copied from the input.
     literal: usize,
-    /// The most recent output, kept for back-references. The caller has already received the first `self.read` bytes.
+    /// The most recent output, kept for back-references. The caller has already received the first
+    /// `self.read` bytes.
     recent: Vec<u8>,
     read: usize,
 }
 
 impl<'a> LargeBlockDecoder<'a> {
-    /// Creates a decoder for `block`, which decompresses to `size` bytes. Skips the varint that states this size at the start of the block.
+    /// Creates a decoder for `block`, which decompresses to `size` bytes. Skips the varint that
+    /// states this size at the start of the block.
     fn new(block: &'a [u8], size: usize) -> Self {
         let preamble = block.iter().take_while(|byte| **byte >= 0x80).count() + 1;
         Self {
@@ -194,7 +202,8 @@ impl<'a> LargeBlockDecoder<'a> {
         Ok(count)
     }
 
-    /// Decompresses up to `WINDOW_SIZE` more bytes. All earlier output must have been read. Returns `None` if the block cannot be decoded.
+    /// Decompresses up to `WINDOW_SIZE` more bytes. All earlier output must have been read. Returns
+    /// `None` if the block cannot be decoded.
     fn decompress_more(&mut self) -> Option<()> {
         let old = self.recent.len().saturating_sub(WINDOW_SIZE);
         self.recent.drain(..old);
@@ -339,7 +348,8 @@ mod tests {
     }
 
     proptest! {
-        /// For small blocks, intact or with one damaged byte, the incremental decoder gives the same result as the `snap` crate.
+        /// For small blocks, intact or with one damaged byte, the incremental decoder gives the
+        /// same result as the `snap` crate.
         #[test]
         fn incremental_decoding_matches_the_snap_crate(
             body in proptest::collection::vec(0..3_u8, 100..3000),

@@ -182,7 +182,8 @@ fn a_commit_marker_round_trips() {
     );
 }
 
-/// Each case overwrites one byte of a valid batch, and checks which `RecordError` the decoder returns.
+/// Each case overwrites one byte of a valid batch, and checks which `RecordError` the decoder
+/// returns.
 #[test]
 fn a_malformed_record_is_rejected() {
     let walk = |bytes: &[u8]| {
@@ -199,8 +200,9 @@ fn a_malformed_record_is_rejected() {
         bytes[at] = byte;
         walk(&bytes)
     };
-    // The first record starts at `HEADER_SIZE`, with its length at +0, its offset delta at +3 and its value's length at +5.
-    // These fields are zigzag varints, so the byte 2 means 1. Bytes 57 to 60 of the batch hold the record count.
+    // The first record starts at `HEADER_SIZE`, with its length at +0, its offset delta at +3 and
+    // its value's length at +5. These fields are zigzag varints, so the byte 2 means 1. Bytes 57 to
+    // 60 of the batch hold the record count.
     assert_eq!(
         with(HEADER_SIZE, 2),
         Some(RecordError::Malformed { index: 0 })
@@ -234,7 +236,8 @@ fn a_malformed_record_is_rejected() {
     );
 }
 
-/// `LogOrder` checks that offsets increase (invariant S2), that leader epochs never decrease (S3), and that the CRC is valid (S4).
+/// `LogOrder` checks that offsets increase (invariant S2), that leader epochs never decrease (S3),
+/// and that the CRC is valid (S4).
 #[test]
 fn the_order_check_rejects_invalid_batches_but_allows_offset_gaps() {
     let batch = |base: u32, epoch: u16| {
@@ -331,8 +334,9 @@ proptest! {
     }
 }
 
-/// Asserts that the streaming decoder (`scan_records`) and the in-memory decoder (`BatchView::records`) find the same records, and that
-/// both fail or both succeed. Asserts nothing if the batch cannot be decompressed.
+/// Asserts that the streaming decoder (`scan_records`) and the in-memory decoder
+/// (`BatchView::records`) find the same records, and that both fail or both succeed. Asserts
+/// nothing if the batch cannot be decompressed.
 fn assert_record_decoders_agree(batch: &BatchView<'_>) {
     let Ok(codec) = batch.header().attributes().compression() else {
         return;
@@ -360,11 +364,13 @@ fn assert_record_decoders_agree(batch: &BatchView<'_>) {
         }
     }
     assert_eq!(summaries, read);
-    // The error variants are not compared, because the two decoders may classify a wrong record length differently.
+    // The error variants are not compared, because the two decoders may classify a wrong record
+    // length differently.
     assert_eq!(scanned.is_err(), fault.is_some(), "{scanned:?}, {fault:?}");
 }
 
-/// The streaming decoder (`scan_records`) must skip keys, values and headers that are larger than its decompression buffer.
+/// The streaming decoder (`scan_records`) must skip keys, values and headers that are larger than
+/// its decompression buffer.
 #[test]
 fn streaming_and_in_memory_decoders_agree_on_very_large_records() {
     let noise: Vec<u8> = (0..900_000_u32)
@@ -395,7 +401,8 @@ fn streaming_and_in_memory_decoders_agree_on_very_large_records() {
     }
 }
 
-/// Decodes the header, the records and the record headers of each batch in `buffer`. Decoding may fail, but it must not panic.
+/// Decodes the header, the records and the record headers of each batch in `buffer`. Decoding may
+/// fail, but it must not panic.
 fn assert_decoding_does_not_panic(buffer: &[u8]) {
     for batch in Batches::new(buffer).flatten() {
         let header = batch.header();

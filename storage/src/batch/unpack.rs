@@ -1,4 +1,5 @@
-//! Streaming decompression of a batch's records, so that the caller does not have to hold the whole output in memory.
+//! Streaming decompression of a batch's records, so that the caller does not have to hold the whole
+//! output in memory.
 //!
 //! Each decoder keeps a bounded amount of output in memory:
 //!
@@ -16,7 +17,8 @@ use zstd::zstd_safe::{self, DCtx, InBuffer, OutBuffer, ResetDirective};
 use super::compression::Compression;
 use super::{lz4, snappy};
 
-/// A zstd context that uses more than this many bytes is freed after use. A smaller context is kept for the thread's next batch.
+/// A zstd context that uses more than this many bytes is freed after use. A smaller context is kept
+/// for the thread's next batch.
 const REUSED_ZSTD_CONTEXT_SIZE_MAX: usize = 12 << 20;
 
 /// A reader that returns the decompressed bytes of one batch's records.
@@ -29,7 +31,8 @@ pub(super) enum Decompressor<'a> {
 }
 
 impl<'a> Decompressor<'a> {
-    /// Creates a reader for `body`. If `is_strict` is set, the reader rejects LZ4 data that Kafka's Java clients cannot read.
+    /// Creates a reader for `body`. If `is_strict` is set, the reader rejects LZ4 data that Kafka's
+    /// Java clients cannot read.
     pub(super) fn new(codec: Compression, body: &'a [u8], is_strict: bool) -> Self {
         match codec {
             Compression::None => Self::Plain(body),
@@ -55,7 +58,8 @@ impl Read for Decompressor<'_> {
 
 /// Decompresses the zstd frames that hold the records of one batch.
 pub(super) struct ZstdDecoder<'a> {
-    /// The zstd decompression context. It is `None` if the allocation failed, and reads then fail with `OutOfMemory`.
+    /// The zstd decompression context. It is `None` if the allocation failed, and reads then fail
+    /// with `OutOfMemory`.
     context: Option<DCtx<'static>>,
     input: &'a [u8],
     is_within_frame: bool,
@@ -106,7 +110,8 @@ impl Drop for ZstdDecoder<'_> {
         };
         let is_small = context.sizeof() <= REUSED_ZSTD_CONTEXT_SIZE_MAX;
         if is_small && context.reset(ResetDirective::SessionOnly).is_ok() {
-            // Keep the context for reuse. `try_with` fails only while the thread is exiting, so the error can be ignored.
+            // Keep the context for reuse. `try_with` fails only while the thread is exiting, so the
+            // error can be ignored.
             let _ = SPARE_ZSTD_CONTEXT.try_with(|spare| spare.replace(Some(context)));
         }
     }

@@ -2,7 +2,8 @@
 
 use crate::cursor::Cursor;
 
-/// Reads a varint of up to five bytes. Returns `None` if it is truncated or holds more than 32 bits.
+/// Reads a varint of up to five bytes. Returns `None` if it is truncated or holds more than 32
+/// bits.
 #[inline]
 pub(super) fn read_i32(c: &mut Cursor<'_>) -> Option<i32> {
     let raw = u32::try_from(read_unsigned_varint(c, 5)?).ok()?;

@@ -40,13 +40,15 @@ pub enum BatchError {
 }
 
 impl BatchError {
-    /// Whether the error is `Truncated`: the buffer ends in the middle of a batch, for example after an incomplete write.
+    /// Whether the error is `Truncated`: the buffer ends in the middle of a batch, for example
+    /// after an incomplete write.
     pub const fn is_truncation(&self) -> bool {
         matches!(self, Self::Truncated { .. })
     }
 }
 
-/// A complete batch in a borrowed buffer. The length, magic byte and base offset have been checked, but the CRC and the records have not.
+/// A complete batch in a borrowed buffer. The length, magic byte and base offset have been checked,
+/// but the CRC and the records have not.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchView<'a> {
     header: BatchHeader,
@@ -57,7 +59,8 @@ impl<'a> BatchView<'a> {
     /// Parses the batch at the start of `buffer`, and ignores any bytes after it.
     ///
     /// # Errors
-    /// [`BatchError::Truncated`] if the buffer ends before the batch does. Another variant if the batch's header is invalid.
+    /// [`BatchError::Truncated`] if the buffer ends before the batch does. Another variant if the
+    /// batch's header is invalid.
     pub fn parse(buffer: &'a [u8]) -> Result<Self, BatchError> {
         let header = BatchHeader::decode(buffer)?;
         let truncated = BatchError::Truncated {
@@ -94,7 +97,8 @@ impl<'a> BatchView<'a> {
     }
 }
 
-/// Computes the CRC-32C of an encoded batch. The CRC covers the bytes from the attributes field to the end of the batch.
+/// Computes the CRC-32C of an encoded batch. The CRC covers the bytes from the attributes field to
+/// the end of the batch.
 pub(super) fn compute_batch_crc(batch: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(batch.get(CRC_INPUT_START..).unwrap_or_default())
 }
@@ -117,7 +121,8 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// The byte position of the next batch in the buffer. After an error, it is the position of the batch that could not be parsed.
+    /// The byte position of the next batch in the buffer. After an error, it is the position of the
+    /// batch that could not be parsed.
     pub const fn position(&self) -> usize {
         self.position
     }

@@ -1,7 +1,8 @@
 //! A streaming scan over the records of a batch, for validation and lookups.
 //!
-//! The scan reports each record's index, offset delta and timestamp, and whether the record has a key. It skips the contents of keys,
-//! values and headers, but checks the encoding as strictly as the in-memory decoder `Records` does.
+//! The scan reports each record's index, offset delta and timestamp, and whether the record has a
+//! key. It skips the contents of keys, values and headers, but checks the encoding as strictly as
+//! the in-memory decoder `Records` does.
 //!
 //! The scan decompresses incrementally, so the decompressed records do not have to fit in memory.
 
@@ -34,9 +35,11 @@ pub(crate) struct RecordSummary {
 /// The limits that apply while the records of a batch are scanned.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RecordScanLimits {
-    /// The maximum total size in bytes of a batch's records after decompression. It does not apply to uncompressed batches.
+    /// The maximum total size in bytes of a batch's records after decompression. It does not apply
+    /// to uncompressed batches.
     pub(crate) section_size_max: usize,
-    /// The maximum size in bytes of one record after decompression. It does not apply to uncompressed batches.
+    /// The maximum size in bytes of one record after decompression. It does not apply to
+    /// uncompressed batches.
     pub(crate) record_size_max: usize,
     /// Whether to reject LZ4 data that Kafka's Java clients cannot read.
     pub(crate) is_strict: bool,
@@ -63,10 +66,11 @@ pub(crate) enum RecordScanError {
     Copy(io::Error),
 }
 
-/// Calls `visit` with the metadata of each record in `batch`, until `visit` returns `Break`. If `copy` is given, the uncompressed records
-/// are written to `copy`.
+/// Calls `visit` with the metadata of each record in `batch`, until `visit` returns `Break`. If
+/// `copy` is given, the uncompressed records are written to `copy`.
 ///
-/// Returns the uncompressed size of the records in bytes. After a `Break`, the size and the copy may cover only a part of the batch.
+/// Returns the uncompressed size of the records in bytes. After a `Break`, the size and the copy
+/// may cover only a part of the batch.
 pub(crate) fn scan_records(
     batch: &BatchView<'_>,
     codec: Compression,
@@ -106,8 +110,8 @@ thread_local! {
 
 /// A stream of the uncompressed bytes of a batch's records.
 trait RecordBytesReader {
-    /// Returns the next bytes without consuming them. The slice has at least `count` bytes, unless the stream ends sooner.
-    /// `count` must not exceed `DECOMPRESSION_BUFFER_SIZE`.
+    /// Returns the next bytes without consuming them. The slice has at least `count` bytes, unless
+    /// the stream ends sooner. `count` must not exceed `DECOMPRESSION_BUFFER_SIZE`.
     fn peek_bytes(&mut self, count: usize) -> Result<&[u8], RecordScanError>;
 
     /// Skips `count` bytes. Returns false if fewer than `count` bytes remain.
@@ -140,7 +144,8 @@ struct DecompressingReader<'a, 'c> {
 }
 
 impl DecompressingReader<'_, '_> {
-    /// Decompresses more bytes into the buffer. Returns the number of new bytes, which is 0 at the end of the input.
+    /// Decompresses more bytes into the buffer. Returns the number of new bytes, which is 0 at the
+    /// end of the input.
     fn refill_buffer(&mut self) -> Result<usize, RecordScanError> {
         if self.start > 0 {
             self.buffer.copy_within(self.start..self.end, 0);
@@ -252,7 +257,8 @@ trait FieldReader {
     fn read_varlong(&mut self) -> Option<i64>;
     fn skip_bytes(&mut self, count: usize) -> Option<()>;
 
-    /// Skips a length-prefixed byte string. Returns `Some(true)` if it is present, `Some(false)` if it is null, and `None` on failure.
+    /// Skips a length-prefixed byte string. Returns `Some(true)` if it is present, `Some(false)` if
+    /// it is null, and `None` on failure.
     #[inline]
     fn skip_nullable_bytes(&mut self) -> Option<bool> {
         match self.read_varint()? {
@@ -286,11 +292,13 @@ impl FieldReader for Cursor<'_> {
     }
 }
 
-/// Reads the fields of a record that is only partly in the decompression buffer, and refills the buffer as needed.
+/// Reads the fields of a record that is only partly in the decompression buffer, and refills the
+/// buffer as needed.
 struct StreamingFieldReader<'s, S> {
     section: &'s mut S,
     left: usize,
-    /// The error from `section`, if reading from it failed. It lets the caller distinguish such a failure from a malformed record.
+    /// The error from `section`, if reading from it failed. It lets the caller distinguish such a
+    /// failure from a malformed record.
     failure: Option<RecordScanError>,
 }
 
@@ -365,7 +373,8 @@ impl RecordSummaryWithDeltas {
             offset_delta: delta,
             timestamp: match header.attributes().timestamp_type() {
                 TimestampType::LogAppendTime => header.max_timestamp(),
-                // Wrap on overflow as Java does, so that the broker and the clients compute the same timestamp.
+                // Wrap on overflow as Java does, so that the broker and the clients compute the
+                // same timestamp.
                 TimestampType::CreateTime => {
                     WallMillis::from_millis(base.wrapping_add(self.timestamp_delta))
                 }

@@ -1,13 +1,14 @@
 //! The format of the `checksums` file. Pure: it uses no I/O and no clock.
 //!
-//! The file starts with a table of file names and their CRCs. One checksum protects the whole table. Later changes may follow as appended
-//! lines, and each appended line has its own checksum.
+//! The file starts with a table of file names and their CRCs. One checksum protects the whole
+//! table. Later changes may follow as appended lines, and each appended line has its own checksum.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 const VERSION_LINE: &str = "1\n";
-/// To remove an entry from the `checksums` file, a line is appended that has this mark in place of the entry's CRC.
+/// To remove an entry from the `checksums` file, a line is appended that has this mark in place of
+/// the entry's CRC.
 const REMOVAL_MARK: &str = "-";
 
 pub(super) type CrcsByFileName = BTreeMap<String, u32>;
@@ -24,11 +25,13 @@ pub(super) struct ValidPrefixSize {
     pub(super) bytes: u64,
     /// The number of lines that set or remove an entry.
     pub(super) lines: usize,
-    /// Whether any bytes, even invalid ones, have been appended after the file's initial table of entries.
+    /// Whether any bytes, even invalid ones, have been appended after the file's initial table of
+    /// entries.
     pub(super) has_additions: bool,
 }
 
-/// A change to the recorded checksum of the file `name`. If `crc` is `None`, the change removes the file's entry.
+/// A change to the recorded checksum of the file `name`. If `crc` is `None`, the change removes the
+/// file's entry.
 #[derive(Clone, Debug)]
 pub(super) struct EntryChange {
     pub(super) name: String,
@@ -77,8 +80,8 @@ pub(super) fn encode_appended_lines(changes: &[EntryChange]) -> String {
     text
 }
 
-/// Decodes a `checksums` file, or returns `None` if it is damaged. Invalid appended lines at the very end of the file are ignored, because
-/// a crash may have interrupted the last append.
+/// Decodes a `checksums` file, or returns `None` if it is damaged. Invalid appended lines at the
+/// very end of the file are ignored, because a crash may have interrupted the last append.
 pub(super) fn decode(bytes: &[u8]) -> Option<DecodedChecksumsFile> {
     let (mut entries, mut size) = decode_table(bytes)?;
     let rest = bytes.get(size..)?;
@@ -103,7 +106,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<DecodedChecksumsFile> {
     Some(DecodedChecksumsFile { entries, extent })
 }
 
-/// Decodes the table at the start of a `checksums` file. Returns the entries and the table's size in bytes, or `None` for a damaged table.
+/// Decodes the table at the start of a `checksums` file. Returns the entries and the table's size
+/// in bytes, or `None` for a damaged table.
 fn decode_table(bytes: &[u8]) -> Option<(CrcsByFileName, usize)> {
     let mut entries = CrcsByFileName::new();
     let mut size = VERSION_LINE.len();

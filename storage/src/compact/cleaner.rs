@@ -1,11 +1,16 @@
-//! The node's cleaner threads. Each thread repeatedly picks the log that most needs compaction, and runs one pass (a *round*) over it.
+//! The node's cleaner threads. Each thread repeatedly picks the log that most needs compaction, and
+//! runs one pass (a *round*) over it.
 //!
 //! - A log is cleaned by only one thread at a time.
-//! - Overdue logs come first, such as a log that has exceeded `max.compaction.lag.ms`. The other logs follow by descending dirty ratio.
+//! - Overdue logs come first, such as a log that has exceeded `max.compaction.lag.ms`. The other
+//!   logs follow by descending dirty ratio.
 //! - A log whose last round failed comes last, so that it cannot starve the other logs.
-//! - After a permanent error, a log is skipped for as long as `CompactedLog::is_uncleanable` returns true.
-//! - Logs on a full disk are skipped, because compacted copies would use up the space that the directory needs to accept writes again.
-//! - The cleaner threads only read and write files. The log's writer puts the compacted segments into the log.
+//! - After a permanent error, a log is skipped for as long as `CompactedLog::is_uncleanable`
+//!   returns true.
+//! - Logs on a full disk are skipped, because compacted copies would use up the space that the
+//!   directory needs to accept writes again.
+//! - The cleaner threads only read and write files. The log's writer puts the compacted segments
+//!   into the log.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -34,15 +39,19 @@ use crate::time::MonoMillis;
 pub struct CleanerConfig {
     /// `log.cleaner.threads`: the number of cleaner threads.
     pub threads: usize,
-    /// `log.cleaner.dedupe.buffer.size`: the total size in bytes of the key-to-offset maps. Each thread gets an equal share.
+    /// `log.cleaner.dedupe.buffer.size`: the total size in bytes of the key-to-offset maps. Each
+    /// thread gets an equal share.
     pub map_bytes: u64,
-    /// `log.cleaner.io.buffer.load.factor`: how full a map from keys to offsets may become, in percent.
+    /// `log.cleaner.io.buffer.load.factor`: how full a map from keys to offsets may become, in
+    /// percent.
     pub map_load_percent: u32,
     /// `log.cleaner.io.buffer.size`: the I/O buffer size in bytes, divided among all threads.
     pub io_bytes: usize,
-    /// `log.cleaner.io.max.bytes.per.second`: the limit on the cleaner's I/O rate, divided among all threads. `None` means no limit.
+    /// `log.cleaner.io.max.bytes.per.second`: the limit on the cleaner's I/O rate, divided among
+    /// all threads. `None` means no limit.
     pub bytes_per_second: Option<u64>,
-    /// `log.cleaner.backoff.ms`: how long a thread waits after it found no log to clean, or after a failed round.
+    /// `log.cleaner.backoff.ms`: how long a thread waits after it found no log to clean, or after a
+    /// failed round.
     pub backoff: Duration,
 }
 
@@ -66,7 +75,8 @@ struct SharedCleanerState {
 #[derive(Debug, Default)]
 struct SchedulingState {
     is_stopping: bool,
-    /// The logs that are being cleaned. The key includes the directory, because two directories may hold the same partition.
+    /// The logs that are being cleaned. The key includes the directory, because two directories may
+    /// hold the same partition.
     busy: BTreeSet<(DirectoryId, LogKey)>,
 }
 
@@ -81,7 +91,8 @@ struct CandidateLog {
 impl CandidateLog {
     /// The log's priority. The log with the highest value is cleaned first. The criteria, in order:
     ///
-    /// 1. A log without a failure goes before a log whose last compaction failed. An older failure goes before a newer failure.
+    /// 1. A log without a failure goes before a log whose last compaction failed. An older failure
+    ///    goes before a newer failure.
     /// 2. An overdue log goes first, such as a log that has exceeded `max.compaction.lag.ms`.
     /// 3. The log with the higher dirty ratio goes first.
     fn cleaning_priority(&self) -> (Reverse<MonoMillis>, bool, u32) {
@@ -134,7 +145,8 @@ impl LogCleaner {
         self.shared.lock().is_stopping = true;
         self.shared.stopped.notify_all();
         for thread in self.threads.drain(..) {
-            // Ignore a panic of the thread, which was reported when it happened. Recovery handles any unfinished files as after a crash.
+            // Ignore a panic of the thread, which was reported when it happened. Recovery handles
+            // any unfinished files as after a crash.
             let _ = thread.join();
         }
     }
@@ -158,7 +170,8 @@ impl SharedCleanerState {
                 self.lock().busy.remove(&(chosen.dir, chosen.log.key()));
                 is_done
             });
-            // Back off if no log was picked or if compaction failed, for example because the disk was full.
+            // Back off if no log was picked or if compaction failed, for example because the disk
+            // was full.
             let pause = if is_done {
                 Duration::ZERO
             } else {
@@ -170,7 +183,8 @@ impl SharedCleanerState {
         }
     }
 
-    /// Sleeps for `time`, or until the cleaner is stopped. Returns false if the cleaner was stopped.
+    /// Sleeps for `time`, or until the cleaner is stopped. Returns false if the cleaner was
+    /// stopped.
     fn sleep_unless_stopped(&self, time: Duration) -> bool {
         let state = self.lock();
         let state = self
@@ -180,7 +194,8 @@ impl SharedCleanerState {
         !state.is_stopping
     }
 
-    /// Picks the log that most needs compaction, and marks it as busy so that other threads skip it. Also updates the cleaner's gauges.
+    /// Picks the log that most needs compaction, and marks it as busy so that other threads skip
+    /// it. Also updates the cleaner's gauges.
     fn reserve_next_log_to_clean(&self) -> Option<CandidateLog> {
         let mut best: Option<CandidateLog> = None;
         let mut max_dirty_ppm = 0;
@@ -215,7 +230,8 @@ impl SharedCleanerState {
             }
         }
         self.counters.set_gauges(max_dirty_ppm, uncleanable);
-        // Mark the log as busy. Return `None` if another thread has started to clean it in the meantime.
+        // Mark the log as busy. Return `None` if another thread has started to clean it in the
+        // meantime.
         best.filter(|best| self.lock().busy.insert((best.dir, best.log.key())))
     }
 
@@ -260,7 +276,8 @@ impl Waiting for &SharedCleanerState {
 
 fn log_compaction_success(chosen: &CandidateLog, report: &CleanReport, took: Duration) {
     let millis = took.as_millis().max(1);
-    // The cleaner reads the segments once to copy them (`bytes_before`), and their dirty part once more to build its key-to-offset map.
+    // The cleaner reads the segments once to copy them (`bytes_before`), and their dirty part once
+    // more to build its key-to-offset map.
     let bytes = u128::from(report.bytes_before) + u128::from(chosen.dirtiness.dirty_bytes);
     tracing::info!(
         topic = chosen.log.topic(),

@@ -34,26 +34,28 @@ impl CompactedLog {
         &self.0.topic
     }
 
-    /// Whether the log has any segment before its active segment. The cleaner never compacts the active segment.
+    /// Whether the log has any segment before its active segment. The cleaner never compacts the
+    /// active segment.
     pub fn has_sealed_segments(&self) -> bool {
         self.0.view.load().segments.len() > 1
     }
 
-    /// Whether the log may hold a tombstone or transaction marker that compaction could remove. Such a removal must wait for the other
-    /// replicas, so the broker uses this method to decide whether to query their compaction progress.
+    /// Whether the log may hold a tombstone or transaction marker that compaction could remove.
+    /// Such a removal must wait for the other replicas, so the broker uses this method to decide
+    /// whether to query their compaction progress.
     pub fn may_remove_deletes(&self) -> bool {
         self.has_sealed_segments()
             && self.0.mailbox.tombstone_schedule() != TombstoneRemovalSchedule::Finished
     }
 
-    /// Allows compaction to remove expired tombstones and transaction markers below `offset`. Every other replica must already have
-    /// compacted its log up to `offset` (invariant R10).
+    /// Allows compaction to remove expired tombstones and transaction markers below `offset`. Every
+    /// other replica must already have compacted its log up to `offset` (invariant R10).
     pub fn allow_deletes_below(&self, offset: Offset) {
         self.0.mailbox.set_tombstone_removal_end_offset(offset);
     }
 
-    /// Whether the cleaner has given up on this log after a permanent error. It tries again once the log is truncated or reopened, or the
-    /// segment that caused the error is deleted.
+    /// Whether the cleaner has given up on this log after a permanent error. It tries again once
+    /// the log is truncated or reopened, or the segment that caused the error is deleted.
     pub fn is_uncleanable(&self) -> bool {
         let Some(uncleanable_offset) = self.0.mailbox.uncleanable_offset() else {
             return false;
@@ -64,14 +66,16 @@ impl CompactedLog {
             .is_some_and(|first| first.base() <= uncleanable_offset)
     }
 
-    /// The end offset of the segment that holds `offset`, which is the next segment's base offset. Returns `None` for the active segment.
+    /// The end offset of the segment that holds `offset`, which is the next segment's base offset.
+    /// Returns `None` for the active segment.
     pub(super) fn end_offset_of_segment_containing(&self, offset: Offset) -> Option<Offset> {
         let view = self.0.view.load();
         let mut bases = view.segments.iter().map(|segment| segment.base());
         bases.find(|base| *base > offset)
     }
 
-    /// The time at which the latest compaction of this log failed. Zero if that compaction succeeded, or if none has run yet.
+    /// The time at which the latest compaction of this log failed. Zero if that compaction
+    /// succeeded, or if none has run yet.
     pub(super) fn last_failure_time(&self) -> MonoMillis {
         self.0.mailbox.last_failure_time()
     }
@@ -89,11 +93,13 @@ impl CompactedLog {
         Ok(range.dirtiness)
     }
 
-    /// Updates the following warnings, which tell the operator why compaction of this log is delayed:
+    /// Updates the following warnings, which tell the operator why compaction of this log is
+    /// delayed:
     ///
     /// - A record timestamp is far in the future.
     /// - Another replica may still need expired tombstones or transaction markers.
-    /// - Compaction keeps failing. This warning is set elsewhere, and cleared here once the log no longer needs compaction.
+    /// - Compaction keeps failing. This warning is set elsewhere, and cleared here once the log no
+    ///   longer needs compaction.
     fn update_compaction_delay_warnings(&self, range: &CleaningRange, config: &CompactionConfig) {
         let log = &*self.0;
         let now = log.directory.clock.expiry();
@@ -123,15 +129,15 @@ impl CompactedLog {
         }
     }
 
-    /// Whether the log needs compaction now. The reason is either its dirty records, or tombstones and transaction markers that may have
-    /// expired.
+    /// Whether the log needs compaction now. The reason is either its dirty records, or tombstones
+    /// and transaction markers that may have expired.
     pub fn is_due(&self, dirtiness: &Dirtiness) -> bool {
         let config = self.0.config();
         dirtiness.is_due(config.compaction.dirty_ppm_min) || self.needs_tombstone_removal(dirtiness)
     }
 
-    /// Whether the already compacted part of the log is due for another pass, because it may hold expired tombstones or transaction
-    /// markers.
+    /// Whether the already compacted part of the log is due for another pass, because it may hold
+    /// expired tombstones or transaction markers.
     pub(super) fn needs_tombstone_removal(&self, dirtiness: &Dirtiness) -> bool {
         let LogShared {
             mailbox,
@@ -139,8 +145,9 @@ impl CompactedLog {
             key,
             ..
         } = &*self.0;
-        // The cleaner must wait until the whole compacted part of the log is known to be committed. After a restart, the high watermark may
-        // be below the end of the compacted part for a while.
+        // The cleaner must wait until the whole compacted part of the log is known to be committed.
+        // After a restart, the high watermark may be below the end of the compacted part for a
+        // while.
         let is_stable =
             || directory.first_dirty_offsets.get(*key) <= Some(self.0.cleanable_end_offset());
         dirtiness.clean_bytes > 0
@@ -207,7 +214,8 @@ impl CompactedLog {
     /// Runs one compaction pass over the log, on the calling thread.
     ///
     /// # Errors
-    /// Returns a [`CleanError`] if the pass fails or is aborted. Segments that the pass has already replaced stay compacted.
+    /// Returns a [`CleanError`] if the pass fails or is aborted. Segments that the pass has already
+    /// replaced stay compacted.
     pub fn clean(
         &self,
         tools: &CleanTools,
@@ -234,7 +242,8 @@ impl CompactedLog {
     }
 
     fn record_or_clear_failure(&self, error: Option<&CleanError>) {
-        // Do not record the failure if the log is uncleanable or has lost records. Both problems are reported to the operator separately.
+        // Do not record the failure if the log is uncleanable or has lost records. Both problems
+        // are reported to the operator separately.
         let is_reported = self.is_uncleanable() || self.0.view.load().holes().next().is_some();
         let Some(error) = error.filter(|_| !is_reported) else {
             return self
@@ -260,11 +269,14 @@ impl CompactedLog {
             });
     }
 
-    /// Applies the consequences of a compaction error, such as marking the log as uncleanable, and returns the error.
+    /// Applies the consequences of a compaction error, such as marking the log as uncleanable, and
+    /// returns the error.
     ///
-    /// If the log was closed or the failing segment was removed, this method only returns `Aborted`.
+    /// If the log was closed or the failing segment was removed, this method only returns
+    /// `Aborted`.
     fn handle_error(&self, error: CleanError) -> CleanError {
-        // Removing a log or a segment renames its files. The resulting errors do not indicate damage, so just abort the compaction.
+        // Removing a log or a segment renames its files. The resulting errors do not indicate
+        // damage, so just abort the compaction.
         if self.0.is_closed() || self.is_error_from_removed_segment(&error) {
             return CleanError::Aborted;
         }
@@ -276,8 +288,9 @@ impl CompactedLog {
                 .for_each(|segment| segment.report_error_if_damage(source));
         }
         if error.is_about_the_log() {
-            // Mark the log as uncleanable for as long as the segment with the failed offset exists. If the error names no offset, any
-            // segment may be the cause, so use the log end offset.
+            // Mark the log as uncleanable for as long as the segment with the failed offset exists.
+            // If the error names no offset, any segment may be the cause, so use the log end
+            // offset.
             let log_end = self.0.view.load().log_end;
             self.0
                 .mailbox
@@ -294,7 +307,8 @@ impl CompactedLog {
         error
     }
 
-    /// Whether the error concerns a segment that is no longer in the log, for example because retention has removed it.
+    /// Whether the error concerns a segment that is no longer in the log, for example because
+    /// retention has removed it.
     fn is_error_from_removed_segment(&self, error: &CleanError) -> bool {
         let CleanError::Segment { base, .. } = error else {
             return false;

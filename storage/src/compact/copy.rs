@@ -29,7 +29,8 @@ pub(super) struct StateAcrossSegmentGroups {
     /// The leader epoch of the last batch that was read.
     pub(super) epoch: Option<LeaderEpoch>,
     pub(super) records_dropped: u64,
-    /// The earliest expiry of a tombstone or transaction marker that this pass has found so far. It is used to schedule the next pass.
+    /// The earliest expiry of a tombstone or transaction marker that this pass has found so far. It
+    /// is used to schedule the next pass.
     pub(super) first_expiring: Option<BatchDeleteHorizon>,
 }
 
@@ -57,15 +58,17 @@ impl SegmentGroup<'_> {
     }
 }
 
-/// Writes the compacted copy of one or more segments. A single segment may turn out to need no copy, so in that case the new file is not
-/// created until compaction changes or drops a batch.
+/// Writes the compacted copy of one or more segments. A single segment may turn out to need no
+/// copy, so in that case the new file is not created until compaction changes or drops a batch.
 struct CompactedSegmentWriter {
     base: Offset,
     file: Option<Arc<dyn File>>,
-    /// The total size in bytes of the batches added to the copy, including bytes that have not been written to the file yet.
+    /// The total size in bytes of the batches added to the copy, including bytes that have not been
+    /// written to the file yet.
     size: u64,
     pending: Vec<u8>,
-    /// The number of bytes written since the last sync. The file is synced when this number reaches `unsynced_max`.
+    /// The number of bytes written since the last sync. The file is synced when this number reaches
+    /// `unsynced_max`.
     unsynced: u64,
     unsynced_max: u64,
     index: SegmentIndex,
@@ -73,8 +76,9 @@ struct CompactedSegmentWriter {
     end: Offset,
 }
 
-/// Compacts the adjacent segments in `group` into one new segment, the copy. Returns `None` if `group` is a single segment that needs
-/// no change. The copy's contents are synced, but its directory entry is not.
+/// Compacts the adjacent segments in `group` into one new segment, the copy. Returns `None` if
+/// `group` is a single segment that needs no change. The copy's contents are synced, but its
+/// directory entry is not.
 pub(super) fn write_compacted_copy(
     log: &LogShared,
     config: &LogConfig,
@@ -114,8 +118,9 @@ pub(super) fn write_compacted_copy(
             let header = *batch.header();
             let is_first_of_epoch = header.leader_epoch() != pass_state.epoch;
             pass_state.epoch = header.leader_epoch();
-            // Two kinds of batch are kept even if they lose all their records. The last batch of the segments being merged makes the copy
-            // end where the next segment begins. The first batch of each leader epoch marks that epoch's start offset.
+            // Two kinds of batch are kept even if they lose all their records. The last batch of
+            // the segments being merged makes the copy end where the next segment begins. The first
+            // batch of each leader epoch marks that epoch's start offset.
             let is_last = is_last_member && header.next_offset() >= member.end;
             let is_needed = is_first_of_epoch || is_last;
             let compacted = rules.compact_batch(&batch, &mut pass_state.transactions, is_needed);
@@ -171,17 +176,20 @@ impl CompactedSegmentWriter {
         let file = file.map_err(CleanError::from_io_error)?;
         file.set_len(0).map_err(CleanError::from_io_error)?;
         self.file = Some(file);
-        // Abort if the log has been closed, because the path could then belong to a recreated topic with the same name. Check after
-        // opening the file: if the log is still open now, the file must be its own.
+        // Abort if the log has been closed, because the path could then belong to a recreated topic
+        // with the same name. Check after opening the file: if the log is still open now, the file
+        // must be its own.
         control.check_not_aborted()
     }
 
-    /// Appends the encoded batch `bytes` to the new segment, and indexes the batch. `original` is the batch's header before compaction.
+    /// Appends the encoded batch `bytes` to the new segment, and indexes the batch. `original` is
+    /// the batch's header before compaction.
     fn add_batch(&mut self, bytes: &[u8], original: &BatchHeader) -> Result<(), CleanError> {
         let position = self.size;
         let end = position + bytes.len() as u64;
-        // Fail if the new segment reaches 2 GiB, because an index stores positions in 31 bits. The new segment can outgrow the original
-        // segments, since recompression can make a batch larger.
+        // Fail if the new segment reaches 2 GiB, because an index stores positions in 31 bits. The
+        // new segment can outgrow the original segments, since recompression can make a batch
+        // larger.
         if end > i32::MAX.unsigned_abs().into() {
             let base = self.base;
             return Err(CleanError::TooLarge { base });
@@ -196,8 +204,8 @@ impl CompactedSegmentWriter {
         Ok(())
     }
 
-    /// Copies the first `self.size` bytes of `original` into the new file. These bytes hold verified batches that compaction did
-    /// not change.
+    /// Copies the first `self.size` bytes of `original` into the new file. These bytes hold
+    /// verified batches that compaction did not change.
     fn copy_unchanged_prefix(
         &mut self,
         original: &dyn File,
@@ -235,8 +243,8 @@ impl CompactedSegmentWriter {
         written.map_err(CleanError::from_io_error)?;
         self.pending.clear();
         self.unsynced += count;
-        // Sync after every `unsynced_max` bytes. Syncing a whole segment at once could exceed the data directory's I/O timeout, and would
-        // delay other syncs.
+        // Sync after every `unsynced_max` bytes. Syncing a whole segment at once could exceed the
+        // data directory's I/O timeout, and would delay other syncs.
         if self.unsynced >= self.unsynced_max {
             file.sync().map_err(CleanError::from_sync_error)?;
             self.unsynced = 0;
@@ -255,7 +263,8 @@ impl CompactedSegmentWriter {
             return Ok(None);
         };
         if self.end != end {
-            // Compaction keeps the last batch, so the copy must end where the original segments end. Otherwise the originals are corrupt.
+            // Compaction keeps the last batch, so the copy must end where the original segments
+            // end. Otherwise the originals are corrupt.
             let position = self.size;
             let source = ScanError::Corrupt { position };
             return Err(CleanError::Segment { base, source });
@@ -274,7 +283,8 @@ impl CompactedSegmentWriter {
                 .map_err(CleanError::from_io_error)?;
         }
         file.sync().map_err(CleanError::from_sync_error)?;
-        // Add the final entry to the time index. Ignore an error, because the indexes are only a cache (invariant S8).
+        // Add the final entry to the time index. Ignore an error, because the indexes are only a
+        // cache (invariant S8).
         let _ = self.index.close();
         Ok(Some(CleanedSegment {
             originals: group.originals.clone(),

@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The counters of one node's log cleaner. Each counter is updated on its own, so two values may be from different moments.
+/// The counters of one node's log cleaner. Each counter is updated on its own, so two values may be
+/// from different moments.
 #[derive(Debug, Default)]
 pub struct CleanerCounters {
     rounds: AtomicU64,
@@ -45,12 +46,14 @@ impl CleanerCounters {
         self.uncleanable.store(uncleanable, Ordering::Relaxed);
     }
 
-    /// The number of completed compaction passes, each over one log. A pass that processed no segment is not counted.
+    /// The number of completed compaction passes, each over one log. A pass that processed no
+    /// segment is not counted.
     pub fn rounds(&self) -> u64 {
         self.rounds.load(Ordering::Relaxed)
     }
 
-    /// The number of compaction passes that failed or were aborted, for example because of a truncation, a full disk or a corrupt segment.
+    /// The number of compaction passes that failed or were aborted, for example because of a
+    /// truncation, a full disk or a corrupt segment.
     pub fn failed_rounds(&self) -> u64 {
         self.failed_rounds.load(Ordering::Relaxed)
     }
@@ -70,12 +73,14 @@ impl CleanerCounters {
         self.records_dropped.load(Ordering::Relaxed)
     }
 
-    /// The duration in milliseconds of the last completed compaction pass. A pass that processed no segment is ignored.
+    /// The duration in milliseconds of the last completed compaction pass. A pass that processed no
+    /// segment is ignored.
     pub fn last_round_ms(&self) -> u64 {
         self.last_round_ms.load(Ordering::Relaxed)
     }
 
-    /// The highest dirty ratio among the cleanable logs, in percent. It is updated whenever a cleaner thread looks for work.
+    /// The highest dirty ratio among the cleanable logs, in percent. It is updated whenever a
+    /// cleaner thread looks for work.
     pub fn max_dirty_percent(&self) -> u64 {
         self.max_dirty_ppm.load(Ordering::Relaxed) / 10_000
     }

@@ -1,34 +1,41 @@
-//! Schedules the extra compaction passes that remove expired tombstones and transaction markers. Pure: it uses no I/O and no clock.
+//! Schedules the extra compaction passes that remove expired tombstones and transaction markers.
+//! Pure: it uses no I/O and no clock.
 //!
-//! - Each pass computes when the next tombstone or marker expires. If none is waiting to expire, no extra pass is scheduled.
-//! - The expiry time is not persisted. After a log is opened, one pass is needed to compute the time again.
+//! - Each pass computes when the next tombstone or marker expires. If none is waiting to expire, no
+//!   extra pass is scheduled.
+//! - The expiry time is not persisted. After a log is opened, one pass is needed to compute the
+//!   time again.
 
 use std::time::Duration;
 
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// Limits the compaction passes whose only purpose is to remove expired tombstones or transaction markers. Such a pass runs no sooner than
-/// `delete.retention.ms`, divided by this number, after the previous pass. On a busy log, an ordinary pass is likely to remove them first.
+/// Limits the compaction passes whose only purpose is to remove expired tombstones or transaction
+/// markers. Such a pass runs no sooner than `delete.retention.ms`, divided by this number, after
+/// the previous pass. On a busy log, an ordinary pass is likely to remove them first.
 const TOMBSTONE_PASSES_PER_RETENTION_PERIOD_MAX: u32 = 10;
 
-/// A batch with a tombstone or a transaction marker that a later cleaner pass has to remove. That pass is not due before `horizon`.
-/// The batch with the earliest `horizon` sorts first.
+/// A batch with a tombstone or a transaction marker that a later cleaner pass has to remove. That
+/// pass is not due before `horizon`. The batch with the earliest `horizon` sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BatchDeleteHorizon {
     pub(crate) horizon: WallMillis,
     pub(crate) last_offset: Offset,
 }
 
-/// Tells the cleaner when to revisit the compacted part of a log to remove expired tombstones and transaction markers.
+/// Tells the cleaner when to revisit the compacted part of a log to remove expired tombstones and
+/// transaction markers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum TombstoneRemovalSchedule {
-    /// It is not known when tombstones can next be removed, so a cleaner pass is due now. This is the state after the log is opened, and
-    /// after a truncation has shortened its compacted part, until a pass finishes.
+    /// It is not known when tombstones can next be removed, so a cleaner pass is due now. This is
+    /// the state after the log is opened, and after a truncation has shortened its compacted part,
+    /// until a pass finishes.
     #[default]
     Unknown,
-    /// The last cleaner pass left no tombstone or transaction marker that is waiting to expire. The log may still contain markers without
-    /// an expiry time, for example because records of their transactions remain.
+    /// The last cleaner pass left no tombstone or transaction marker that is waiting to expire. The
+    /// log may still contain markers without an expiry time, for example because records of their
+    /// transactions remain.
     Finished,
     Waiting {
         first: BatchDeleteHorizon,
@@ -37,7 +44,8 @@ pub(crate) enum TombstoneRemovalSchedule {
 }
 
 impl TombstoneRemovalSchedule {
-    /// The state after a cleaner pass that ran at `now`. `first` tells when the next tombstone or transaction marker expires, if any.
+    /// The state after a cleaner pass that ran at `now`. `first` tells when the next tombstone or
+    /// transaction marker expires, if any.
     pub(crate) fn after_compaction_pass(
         first: Option<BatchDeleteHorizon>,
         now: WallMillis,
@@ -48,8 +56,9 @@ impl TombstoneRemovalSchedule {
         first.map_or(Self::Finished, |first| Self::Waiting { first, not_before })
     }
 
-    /// Whether a cleaner pass is due to remove expired tombstones or transaction markers. Other replicas may still need the batches from
-    /// `deletable_end` on (invariant R10), so no pass is due while the first batch to expire is one of them.
+    /// Whether a cleaner pass is due to remove expired tombstones or transaction markers. Other
+    /// replicas may still need the batches from `deletable_end` on (invariant R10), so no pass is
+    /// due while the first batch to expire is one of them.
     pub(crate) fn is_pass_due(self, now: WallMillis, deletable_end: Offset) -> bool {
         match self {
             Self::Unknown => true,
@@ -60,8 +69,9 @@ impl TombstoneRemovalSchedule {
         }
     }
 
-    /// If a tombstone or transaction marker has expired but must be kept for other replicas, returns the time at which it expired. Other
-    /// replicas may still need the batches at or above `deletable_end`. Only the batch that expires first is checked.
+    /// If a tombstone or transaction marker has expired but must be kept for other replicas,
+    /// returns the time at which it expired. Other replicas may still need the batches at or above
+    /// `deletable_end`. Only the batch that expires first is checked.
     pub(crate) fn removal_blocked_since(
         self,
         now: WallMillis,
@@ -78,7 +88,8 @@ impl TombstoneRemovalSchedule {
 mod tests {
     use super::*;
 
-    /// Invariant R10: another replica may still need a tombstone at or above `deletable_end`, even after the tombstone has expired.
+    /// Invariant R10: another replica may still need a tombstone at or above `deletable_end`, even
+    /// after the tombstone has expired.
     #[test]
     fn an_expired_tombstone_triggers_a_pass_only_if_no_replica_needs_it() {
         let at = WallMillis::from_millis;

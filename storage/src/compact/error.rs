@@ -50,7 +50,8 @@ pub enum CleanError {
         /// The underlying error.
         source: RuleError,
     },
-    /// The map from keys to offsets cannot hold a single key, because `log.cleaner.dedupe.buffer.size` is too small.
+    /// The map from keys to offsets cannot hold a single key, because
+    /// `log.cleaner.dedupe.buffer.size` is too small.
     #[error("log.cleaner.dedupe.buffer.size has no room for a single key")]
     MapTooSmall,
     /// The compacted segment would reach 2 GiB, which is more than its index can address.
@@ -82,7 +83,8 @@ impl CleanError {
         }
     }
 
-    /// Whether the error is permanent, which means that another compaction of this log would fail in the same way. False for I/O errors.
+    /// Whether the error is permanent, which means that another compaction of this log would fail
+    /// in the same way. False for I/O errors.
     pub fn is_about_the_log(&self) -> bool {
         match self {
             Self::Aborted | Self::DiskFull | Self::OutOfResources | Self::Io { .. } => false,
@@ -96,8 +98,8 @@ impl From<ReadError> for CleanError {
     fn from(error: ReadError) -> Self {
         match error {
             ReadError::Segment { base, source } => Self::Segment { base, source },
-            // These errors are not expected here. They arise when records are read through `LogView`, but the cleaner reads segment files
-            // directly.
+            // These errors are not expected here. They arise when records are read through
+            // `LogView`, but the cleaner reads segment files directly.
             ReadError::OutOfRange { .. }
             | ReadError::Lost { .. }
             | ReadError::Records { .. }

@@ -1,16 +1,19 @@
-//! Decides which adjacent segments compaction merges into one segment. Each such run of segments is a *group*. Pure: it uses no I/O and no
-//! clock.
+//! Decides which adjacent segments compaction merges into one segment. Each such run of segments is
+//! a *group*. Pure: it uses no I/O and no clock.
 //!
-//! - A group of several segments spans at most `i32::MAX` offsets, so that its relative offsets fit an index entry.
-//! - Recompression can make the merged segment larger than the originals. To allow for this growth, the broker caps `segment.bytes` of a
-//!   compacted topic below the 2 GiB that an index can address.
+//! - A group of several segments spans at most `i32::MAX` offsets, so that its relative offsets fit
+//!   an index entry.
+//! - Recompression can make the merged segment larger than the originals. To allow for this growth,
+//!   the broker caps `segment.bytes` of a compacted topic below the 2 GiB that an index can
+//!   address.
 //! - A segment that is larger than `segment.bytes` forms a group by itself.
 
 use std::ops::Range;
 
 use crate::ids::Offset;
 
-/// The offsets and size of a segment that compaction will copy, possibly merged with its neighbours.
+/// The offsets and size of a segment that compaction will copy, possibly merged with its
+/// neighbours.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentOffsetsAndSize {
     pub(crate) base: Offset,
@@ -18,8 +21,9 @@ pub(crate) struct SegmentOffsetsAndSize {
     pub(crate) size: u64,
 }
 
-/// Splits the segments `members` into groups of adjacent segments, each of which compaction merges into one. Returns ranges of indexes into
-/// `members`. A group exceeds `bytes_max` only if it consists of a single segment.
+/// Splits the segments `members` into groups of adjacent segments, each of which compaction merges
+/// into one. Returns ranges of indexes into `members`. A group exceeds `bytes_max` only if it
+/// consists of a single segment.
 pub(crate) fn split_into_groups(
     members: &[SegmentOffsetsAndSize],
     bytes_max: u64,
@@ -50,7 +54,8 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Supports invariant S2 (offsets increase along the log): the groups must cover the segments in their original order.
+        /// Supports invariant S2 (offsets increase along the log): the groups must cover the
+        /// segments in their original order.
         #[test]
         fn every_segment_is_in_one_group_within_the_size_limits(parts in vec((1..3_000_000_000_u64, 0..2000_u64), 0..20)) {
             let mut base = Offset::ZERO;

@@ -1,10 +1,11 @@
-//! A fixed-size hash table from each record key to its latest offset. It stores only the hashes of the keys. Pure: it uses no I/O and no
-//! clock.
+//! A fixed-size hash table from each record key to its latest offset. It stores only the hashes of
+//! the keys. Pure: it uses no I/O and no clock.
 //!
-//! - Memory is bounded. An entry takes 24 bytes, and the load factor limits the number of entries. A full map rejects new keys, but still
-//!   updates the offsets of existing keys.
-//! - A hash collision would lose a record, and clients choose the keys. The map therefore uses 128-bit SipHash-1-3 with a new random secret
-//!   for each compaction pass, so that a client cannot construct colliding keys.
+//! - Memory is bounded. An entry takes 24 bytes, and the load factor limits the number of entries.
+//!   A full map rejects new keys, but still updates the offsets of existing keys.
+//! - A hash collision would lose a record, and clients choose the keys. The map therefore uses
+//!   128-bit SipHash-1-3 with a new random secret for each compaction pass, so that a client cannot
+//!   construct colliding keys.
 
 use std::hash::Hasher as _;
 
@@ -15,7 +16,8 @@ use crate::ids::Offset;
 /// The secret with which the cleaner hashes record keys during one compaction pass.
 pub type HashKey = [u8; 16];
 
-/// One entry of the hash table: `[high half of the hash, low half of the hash, offset + 1]`. The third element is 0 in an empty slot.
+/// One entry of the hash table: `[high half of the hash, low half of the hash, offset + 1]`. The
+/// third element is 0 in an empty slot.
 type Slot = [u64; 3];
 
 const SLOT_BYTES: u64 = size_of::<Slot>() as u64;
@@ -30,8 +32,9 @@ pub(crate) struct OffsetMap {
 }
 
 impl OffsetMap {
-    /// Creates a table with room for `keys` entries, or a smaller table if the limit of `memory` bytes requires it. `load` is the maximum
-    /// load factor in percent. `key` is the secret of the hash function.
+    /// Creates a table with room for `keys` entries, or a smaller table if the limit of `memory`
+    /// bytes requires it. `load` is the maximum load factor in percent. `key` is the secret of the
+    /// hash function.
     pub(crate) fn new(memory: u64, load: u32, keys: u64, key: HashKey) -> Self {
         let load = u64::from(load.clamp(1, 99));
         let needed = keys.saturating_mul(100).div_ceil(load).saturating_add(1);
@@ -47,8 +50,8 @@ impl OffsetMap {
         }
     }
 
-    /// Records `offset` as the latest offset of `key`. Offsets must arrive in ascending order. Returns false, and changes nothing, if the
-    /// key is new and the map is full.
+    /// Records `offset` as the latest offset of `key`. Offsets must arrive in ascending order.
+    /// Returns false, and changes nothing, if the key is new and the map is full.
     pub(crate) fn put(&mut self, key: &[u8], offset: Offset) -> bool {
         let hash = self.hash(key);
         let Some(at) = self.find_slot(hash) else {
@@ -85,11 +88,13 @@ impl OffsetMap {
 
     /// Returns the index of the slot that holds `hash`, or of the empty slot where `hash` belongs.
     ///
-    /// Returns `None` only for a table of size zero. Any other table has an empty slot, because the load factor is below 100 percent.
+    /// Returns `None` only for a table of size zero. Any other table has an empty slot, because the
+    /// load factor is below 100 percent.
     fn find_slot(&self, hash: [u64; 2]) -> Option<usize> {
         let [high, low] = hash;
         let count = self.slots.len();
-        // Map the hash's high word to a slot index in `0..count`. A multiplication and a shift are faster than `%`.
+        // Map the hash's high word to a slot index in `0..count`. A multiplication and a shift are
+        // faster than `%`.
         let scaled = (u128::from(high) * u128::try_from(count).ok()?) >> 64;
         let mut at = usize::try_from(scaled).ok()?;
         for _ in 0..count {

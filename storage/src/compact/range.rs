@@ -1,7 +1,9 @@
-//! Decides which part of a log may be compacted, and whether compacting it is worthwhile. Pure: it uses no I/O and no clock.
+//! Decides which part of a log may be compacted, and whether compacting it is worthwhile. Pure: it
+//! uses no I/O and no clock.
 //!
-//! The *clean* part of a log has already been compacted. The *dirty* part begins at the cleaner's checkpoint, or at the log start offset if
-//! there is no valid checkpoint. The dirty part ends before the first segment that:
+//! The *clean* part of a log has already been compacted. The *dirty* part begins at the cleaner's
+//! checkpoint, or at the log start offset if there is no valid checkpoint. The dirty part ends
+//! before the first segment that:
 //!
 //! - is the active segment,
 //! - is younger than `min.compaction.lag.ms`, or
@@ -17,11 +19,12 @@ use crate::time::WallMillis;
 pub(crate) struct SegmentCleaningInputs {
     pub(crate) end: Offset,
     pub(crate) size: u64,
-    /// The highest record timestamp in the segment, or the file's modification time if no record has a timestamp. This field is set only
-    /// if the segment has uncompacted records and `min.compaction.lag.ms` is above 0.
+    /// The highest record timestamp in the segment, or the file's modification time if no record
+    /// has a timestamp. This field is set only if the segment has uncompacted records and
+    /// `min.compaction.lag.ms` is above 0.
     pub(crate) latest: Option<WallMillis>,
-    /// The maximum timestamp of the segment's first batch. This field is set only if the segment has uncompacted records and
-    /// `max.compaction.lag.ms` is set.
+    /// The maximum timestamp of the segment's first batch. This field is set only if the segment
+    /// has uncompacted records and `max.compaction.lag.ms` is set.
     pub(crate) first: Option<WallMillis>,
 }
 
@@ -32,10 +35,11 @@ pub(crate) struct LogCleaningInputs {
     pub(crate) log_end: Offset,
     /// The offset up to which the log has been compacted, according to the cleaner's checkpoint.
     pub(crate) checkpoint: Option<Offset>,
-    /// The minimum of the high watermark, the last stable offset and the recovery point. Nothing at or above it may be cleaned.
+    /// The minimum of the high watermark, the last stable offset and the recovery point. Nothing at
+    /// or above it may be cleaned.
     pub(crate) stable_end: Offset,
-    /// Dirty segments below this offset are compacted regardless of the dirty ratio. The log's writer sets it to the log end offset after
-    /// a long time without appends (see `log::idle`).
+    /// Dirty segments below this offset are compacted regardless of the dirty ratio. The log's
+    /// writer sets it to the log end offset after a long time without appends (see `log::idle`).
     pub(crate) idle_end: Offset,
     pub(crate) now: WallMillis,
     pub(crate) lag_min: Duration,
@@ -51,8 +55,10 @@ pub struct Dirtiness {
     pub dirty_bytes: u64,
     /// Whether the log must be compacted regardless of its dirty ratio. This is true in two cases:
     ///
-    /// - The first timestamp of a dirty segment is more than `max.compaction.lag.ms` in the past or in the future.
-    /// - After a dirty segment was written, the log had no appends for `segment.ms` or `delete.retention.ms`, whichever is longer.
+    /// - The first timestamp of a dirty segment is more than `max.compaction.lag.ms` in the past or
+    ///   in the future.
+    /// - After a dirty segment was written, the log had no appends for `segment.ms` or
+    ///   `delete.retention.ms`, whichever is longer.
     pub is_overdue: bool,
 }
 
@@ -65,7 +71,8 @@ impl Dirtiness {
             .unwrap_or_default()
     }
 
-    /// Whether the log needs compaction. It must have dirty bytes, and must either be overdue or have a dirty ratio above `ratio_ppm_min`.
+    /// Whether the log needs compaction. It must have dirty bytes, and must either be overdue or
+    /// have a dirty ratio above `ratio_ppm_min`.
     pub fn is_due(&self, ratio_ppm_min: u32) -> bool {
         self.dirty_bytes > 0 && (self.is_overdue || self.ratio_ppm() > ratio_ppm_min)
     }
@@ -81,10 +88,12 @@ pub(crate) struct CleaningRange {
     /// The number of segments below `end`.
     pub(crate) segment_count: usize,
     pub(crate) dirtiness: Dirtiness,
-    /// The base offset of the first segment that is not fully compacted. `clean_count` is the number of segments below this offset.
+    /// The base offset of the first segment that is not fully compacted. `clean_count` is the
+    /// number of segments below this offset.
     pub(crate) clean_end: Offset,
     clean_count: usize,
-    /// The segment that begins at `end` and cannot be compacted yet. `None` if the range extends up to the active segment.
+    /// The segment that begins at `end` and cannot be compacted yet. `None` if the range extends up
+    /// to the active segment.
     pub(crate) next: Option<SegmentCleaningInputs>,
 }
 
@@ -100,13 +109,15 @@ impl CleaningRange {
     }
 }
 
-/// The first uncompacted offset. This is the cleaner's checkpoint if that lies within the log, and otherwise the log start offset.
+/// The first uncompacted offset. This is the cleaner's checkpoint if that lies within the log, and
+/// otherwise the log start offset.
 pub(crate) fn first_dirty_offset(log: &LogCleaningInputs) -> Offset {
     let is_inside = |offset: &Offset| (log.log_start..=log.log_end).contains(offset);
     log.checkpoint.filter(is_inside).unwrap_or(log.log_start)
 }
 
-/// Chooses the range to compact. `segments` are all segments except the active segment. `base` is the base offset of the first segment.
+/// Chooses the range to compact. `segments` are all segments except the active segment. `base` is
+/// the base offset of the first segment.
 pub(crate) fn choose_range_to_compact(
     base: Offset,
     segments: impl Iterator<Item = SegmentCleaningInputs>,
@@ -160,7 +171,8 @@ fn is_cleanable(segment: &SegmentCleaningInputs, log: &LogCleaningInputs) -> boo
 fn exceeds_max_compaction_lag(segment: &SegmentCleaningInputs, log: &LogCleaningInputs) -> bool {
     debug_assert!(segment.end > first_dirty_offset(log));
     match (log.lag_max, segment.first) {
-        // If the timestamp is far in the future, the record's real age is unknown. Treat such a segment as overdue too.
+        // If the timestamp is far in the future, the record's real age is unknown. Treat such a
+        // segment as overdue too.
         (Some(lag_max), Some(first)) => {
             first.saturating_add(lag_max) < log.now || first > log.now.saturating_add(lag_max)
         }
@@ -180,7 +192,8 @@ mod tests {
         WallMillis::from_millis(millis)
     }
 
-    /// Returns `count` segments of ten offsets and 100 bytes each. The timestamps increase by one second from segment to segment.
+    /// Returns `count` segments of ten offsets and 100 bytes each. The timestamps increase by one
+    /// second from segment to segment.
     fn sample_segments(count: u32) -> impl Iterator<Item = SegmentCleaningInputs> {
         (1..=count).map(|number| SegmentCleaningInputs {
             end: offset(number * 10),
@@ -212,7 +225,8 @@ mod tests {
         assert!(range.dirtiness.is_due(500_000) && !range.dirtiness.is_due(600_000));
     }
 
-    /// Records at or above `stable_end` may belong to an open transaction, or may be truncated after a leader change.
+    /// Records at or above `stable_end` may belong to an open transaction, or may be truncated
+    /// after a leader change.
     #[test]
     fn a_segment_that_extends_beyond_the_stable_end_is_not_cleaned() {
         let stable_end = offset(39);

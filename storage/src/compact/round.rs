@@ -1,7 +1,8 @@
 //! Runs one compaction pass (a *round*) over one log, on a cleaner thread.
 //!
-//! - If a round fails, the segments that it has already replaced stay compacted, and the log remains valid. The first dirty offset advances
-//!   only after the round has processed its last segment.
+//! - If a round fails, the segments that it has already replaced stay compacted, and the log
+//!   remains valid. The first dirty offset advances only after the round has processed its last
+//!   segment.
 //! - A round aborts as soon as it notices that the log was truncated, closed or removed.
 
 use std::sync::Arc;
@@ -31,8 +32,9 @@ use crate::view::LogView;
 
 /// How often the cleaner checks whether the log's writer has answered its request.
 const WRITER_ANSWER_POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// How long the cleaner waits for the log's writer to answer a request. The limit prevents one log from blocking the compaction of other
-/// logs. Giving up is safe: a writer that has begun to install a compacted segment finishes without the cleaner.
+/// How long the cleaner waits for the log's writer to answer a request. The limit prevents one log
+/// from blocking the compaction of other logs. Giving up is safe: a writer that has begun to
+/// install a compacted segment finishes without the cleaner.
 const WRITER_ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of one completed compaction pass over a log.
@@ -97,8 +99,9 @@ impl CompactionPass<'_> {
         };
         let whole = self.log.cleaning_range(&view, compaction)?;
         let stable_end = shared.cleanable_end_offset();
-        // If this pass is needed only to remove expired tombstones or transaction markers, skip the dirty part of the log. Compacting the
-        // dirty part would start `delete.retention.ms` for more tombstones, and their expiry would trigger yet another pass.
+        // If this pass is needed only to remove expired tombstones or transaction markers, skip the
+        // dirty part of the log. Compacting the dirty part would start `delete.retention.ms` for
+        // more tombstones, and their expiry would trigger yet another pass.
         let is_for_deletes = !whole.dirtiness.is_due(compaction.dirty_ppm_min)
             && self.log.needs_tombstone_removal(&whole.dirtiness);
         let range = if is_for_deletes {
@@ -137,7 +140,8 @@ impl CompactionPass<'_> {
             records_bytes_max: compaction.records_bytes_max,
         };
         let work = SegmentsToCopy::new(&view, &range, rules.end);
-        // `view` references all segments. Drop it now, so that a segment's disk space can be freed once the segment has been replaced.
+        // `view` references all segments. Drop it now, so that a segment's disk space can be freed
+        // once the segment has been replaced.
         drop(view);
         let (report, deletes) =
             self.compact_segment_groups(work, &config, &rules, &header_scan, &mut control)?;
@@ -221,8 +225,9 @@ impl CompactionPass<'_> {
                     return Err(error);
                 }
             }
-            // Drop the original segments here. Dropping the last reference to a segment frees a large file, which can be slow. That work
-            // belongs on the cleaner's thread, and not on the thread that appends to the log.
+            // Drop the original segments here. Dropping the last reference to a segment frees a
+            // large file, which can be slow. That work belongs on the cleaner's thread, and not on
+            // the thread that appends to the log.
             drop(own);
         }
         report.records_dropped = pass_state.records_dropped;
@@ -234,7 +239,8 @@ impl CompactionPass<'_> {
         Ok((report, deletes))
     }
 
-    /// Asks the log's writer to replace the original segments with the compacted copy `cleaned`, and waits until the files are replaced.
+    /// Asks the log's writer to replace the original segments with the compacted copy `cleaned`,
+    /// and waits until the files are replaced.
     fn install_compacted_copy(
         &self,
         cleaned: CleanedSegment,
@@ -244,8 +250,9 @@ impl CompactionPass<'_> {
         control
             .check_not_aborted()
             .inspect_err(|_| self.discard_copy(base))?;
-        // If this call fails, do not delete the compacted copy here, because the log's writer may still be installing it.
-        // The call deletes the copy itself if it manages to withdraw its request to the writer.
+        // If this call fails, do not delete the compacted copy here, because the log's writer may
+        // still be installing it. The call deletes the copy itself if it manages to withdraw its
+        // request to the writer.
         let answer =
             self.call_log_writer(MailboxState::Offered(Box::new(cleaned)), control.waiting)?;
         if matches!(answer, MailboxState::Swapped) {
@@ -256,7 +263,8 @@ impl CompactionPass<'_> {
     }
 
     fn discard_copy(&self, base: Offset) {
-        // Delete nothing if the log is closed. The log may have been removed, so the copy's path may now belong to a recreated topic.
+        // Delete nothing if the log is closed. The log may have been removed, so the copy's path
+        // may now belong to a recreated topic.
         if !self.log.0.is_closed() {
             swap::delete_cleaned_file(&self.log.0, base);
         }

@@ -9,9 +9,11 @@ use super::throttle::Throttle;
 use crate::holdup::{CleanupDelayKind, Holdup};
 use crate::log::LogShared;
 
-/// How the cleaner sleeps during a compaction pass, when its I/O is throttled or when it waits for the log's writer.
+/// How the cleaner sleeps during a compaction pass, when its I/O is throttled or when it waits for
+/// the log's writer.
 pub trait Waiting: Debug {
-    /// Sleeps for at most `time`, which may be zero. Returns false if the compaction must be aborted.
+    /// Sleeps for at most `time`, which may be zero. Returns false if the compaction must be
+    /// aborted.
     fn pass(&mut self, time: Duration) -> bool;
 }
 
@@ -28,7 +30,8 @@ pub(super) struct CompactionIoControl<'a> {
 }
 
 impl CompactionIoControl<'_> {
-    /// Fails with `Aborted` if the log was truncated or closed, its directory is offline, or the cleaner is stopping.
+    /// Fails with `Aborted` if the log was truncated or closed, its directory is offline, or the
+    /// cleaner is stopping.
     pub(super) fn check_not_aborted(&mut self) -> Result<(), CleanError> {
         self.pause(Duration::ZERO)
     }
@@ -44,8 +47,9 @@ impl CompactionIoControl<'_> {
         }
     }
 
-    /// Fails with `DiskFull` if writing `bytes` would leave less free space than a data directory needs to resume writes after a full disk.
-    /// That minimum is twice `ballast_bytes`, the size of the file that reserves disk space for emergencies.
+    /// Fails with `DiskFull` if writing `bytes` would leave less free space than a data directory
+    /// needs to resume writes after a full disk. That minimum is twice `ballast_bytes`, the size of
+    /// the file that reserves disk space for emergencies.
     pub(super) fn check_free_space(&self, bytes: u64) -> Result<(), CleanError> {
         let directory = &self.log.directory;
         let space = directory.fs.space(&directory.path);
@@ -70,7 +74,8 @@ impl CompactionIoControl<'_> {
     }
 
     fn throttle_io(&mut self, bytes: u64) -> Result<(), CleanError> {
-        // Skip the throttle if there was no I/O. That is common, because most batches come from the read buffer.
+        // Skip the throttle if there was no I/O. That is common, because most batches come from the
+        // read buffer.
         if bytes == 0 {
             return Ok(());
         }

@@ -1,23 +1,28 @@
 //! Decides which records of each batch compaction keeps. Pure: it uses no I/O and no clock.
 //!
 //! - For each key, the record with the highest offset is kept.
-//! - A tombstone is kept until its *delete horizon*. The cleaner writes this expiry time into the batch when it first processes the
-//!   tombstone (KIP-534). A transaction marker gets a delete horizon once its transaction has no batches left.
-//! - Invariant R10: tombstones and markers are also kept while another replica may still need them. A replica that missed a
-//!   tombstone or a marker would keep deleted or aborted records.
-//! - Records without a key are removed. No record could ever supersede them, and a compacted topic does not accept them.
-//! - Records beyond the range that the offset map covers are kept, unless they were aborted. A cleaned segment therefore has no aborted
-//!   records, and needs no index of aborted transactions.
+//! - A tombstone is kept until its *delete horizon*. The cleaner writes this expiry time into the
+//!   batch when it first processes the tombstone (KIP-534). A transaction marker gets a delete
+//!   horizon once its transaction has no batches left.
+//! - Invariant R10: tombstones and markers are also kept while another replica may still need them.
+//!   A replica that missed a tombstone or a marker would keep deleted or aborted records.
+//! - Records without a key are removed. No record could ever supersede them, and a compacted topic
+//!   does not accept them.
+//! - Records beyond the range that the offset map covers are kept, unless they were aborted. A
+//!   cleaned segment therefore has no aborted records, and needs no index of aborted transactions.
 //!
-//! A batch with no records left is normally removed. The following batches keep at least their header:
+//! A batch with no records left is normally removed. The following batches keep at least their
+//! header:
 //!
 //! - The last batch of an active producer, which preserves the producer's sequence number.
 //! - The last batch of a new segment, which preserves the segment's end offset.
 //! - The first batch of a leader epoch, which preserves the epoch's start offset.
-//! - The last batch whose delete horizon has passed. It tells a mirroring cluster that it may have missed a tombstone or a marker, even if
-//!   `delete.retention.ms` has changed since (invariant X4).
+//! - The last batch whose delete horizon has passed. It tells a mirroring cluster that it may have
+//!   missed a tombstone or a marker, even if `delete.retention.ms` has changed since (invariant
+//!   X4).
 //!
-//! If one of these batches is a marker, its record is kept too, because kafka-python and aiokafka cannot read past an empty marker.
+//! If one of these batches is a marker, its record is kept too, because kafka-python and aiokafka
+//! cannot read past an empty marker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -49,14 +54,17 @@ pub enum RuleError {
     Build(#[from] BuildError),
 }
 
-/// Identifies an active producer's last batches. Compaction keeps their headers, which hold the producer's epoch and sequence number.
+/// Identifies an active producer's last batches. Compaction keeps their headers, which hold the
+/// producer's epoch and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastProducerBatches {
-    /// The last offset of the producer's last data batch within the range being compacted. Batches after that range cannot be relied on
-    /// to preserve the producer's state, because a truncation may remove them.
+    /// The last offset of the producer's last data batch within the range being compacted. Batches
+    /// after that range cannot be relied on to preserve the producer's state, because a truncation
+    /// may remove them.
     pub(crate) data: Option<Offset>,
-    /// The producer's current epoch, but only if the producer's state has no data batch from that epoch. Compaction then keeps the
-    /// transaction markers of this epoch, because they may be the only batches from which the epoch can be recovered.
+    /// The producer's current epoch, but only if the producer's state has no data batch from that
+    /// epoch. Compaction then keeps the transaction markers of this epoch, because they may be the
+    /// only batches from which the epoch can be recovered.
     pub(crate) marker: Option<ProducerEpoch>,
 }
 
@@ -65,7 +73,8 @@ pub(crate) type LastBatchesByProducer = BTreeMap<ProducerId, LastProducerBatches
 
 pub(super) fn last_batches_of_producers(producers: &ProducerStates) -> LastBatchesByProducer {
     let last = |entry: &ProducerEntry| LastProducerBatches {
-        // `scan_transactions` fills in the last offset of the producer's data later, from the batch headers.
+        // `scan_transactions` fills in the last offset of the producer's data later, from the batch
+        // headers.
         data: None,
         marker: entry.epoch().filter(|_| entry.last_batch().is_none()),
     };
@@ -79,20 +88,26 @@ pub(super) fn last_batches_of_producers(producers: &ProducerStates) -> LastBatch
 #[derive(Debug)]
 pub(crate) struct CompactionRules<'a> {
     pub(crate) map: &'a OffsetMap,
-    /// The end of the offset range whose keys are in `map`. Records at or above this offset are kept, unless they were aborted.
+    /// The end of the offset range whose keys are in `map`. Records at or above this offset are
+    /// kept, unless they were aborted.
     pub(crate) end: Offset,
-    /// The wall-clock time of this compaction pass. Tombstones that are seen for the first time expire at `now + delete_retention`.
+    /// The wall-clock time of this compaction pass. Tombstones that are seen for the first time
+    /// expire at `now + delete_retention`.
     pub(crate) now: WallMillis,
-    /// A tombstone or transaction marker has expired if its delete horizon is at or before this time. The value comes from `Clock::expiry`,
-    /// which can lag behind `now` so that a clock jump does not expire data early.
+    /// A tombstone or transaction marker has expired if its delete horizon is at or before this
+    /// time. The value comes from `Clock::expiry`, which can lag behind `now` so that a clock jump
+    /// does not expire data early.
     pub(crate) expiry: WallMillis,
     pub(crate) delete_retention: Duration,
-    /// Tombstones and transaction markers at or above this offset are kept even if expired, because another replica may need them.
+    /// Tombstones and transaction markers at or above this offset are kept even if expired, because
+    /// another replica may need them.
     pub(crate) deletable_end: Offset,
-    /// The last offset of the newest batch whose delete horizon has passed, within the range being compacted.
+    /// The last offset of the newest batch whose delete horizon has passed, within the range being
+    /// compacted.
     pub(crate) last_expired: Option<Offset>,
     pub(crate) producers: &'a LastBatchesByProducer,
-    /// The maximum decompressed size of a batch, in bytes. A larger batch makes the compaction fail.
+    /// The maximum decompressed size of a batch, in bytes. A larger batch makes the compaction
+    /// fail.
     pub(crate) records_bytes_max: usize,
 }
 
@@ -114,11 +129,13 @@ pub(crate) struct BatchCompactionResult {
     /// When the cleaner should run again because of this batch:
     ///
     /// - For a kept tombstone or transaction marker, this is its expiry time.
-    /// - For dropped transactional data, this is the time to check whether the transaction's marker has become removable.
+    /// - For dropped transactional data, this is the time to check whether the transaction's marker
+    ///   has become removable.
     pub(crate) expires: Option<WallMillis>,
 }
 
-/// Decodes the transaction marker in a control batch. Returns `None` if the batch is empty or holds another kind of control record.
+/// Decodes the transaction marker in a control batch. Returns `None` if the batch is empty or holds
+/// another kind of control record.
 pub(crate) fn decode_txn_marker(batch: &BatchView<'_>) -> Result<Option<EndTxnMarker>, RuleError> {
     let records = batch.records(CONTROL_BATCH_BYTES_MAX)?;
     let first = records.iter().next().transpose()?;
@@ -126,8 +143,9 @@ pub(crate) fn decode_txn_marker(batch: &BatchView<'_>) -> Result<Option<EndTxnMa
 }
 
 impl CompactionRules<'_> {
-    /// Compacts `batch`. Call it for each batch in offset order. The caller sets `is_needed` if the log must preserve the batch's offsets
-    /// or leader epoch. The batch's header is then kept even if all its records are removed.
+    /// Compacts `batch`. Call it for each batch in offset order. The caller sets `is_needed` if the
+    /// log must preserve the batch's offsets or leader epoch. The batch's header is then kept even
+    /// if all its records are removed.
     pub(crate) fn compact_batch(
         &self,
         batch: &BatchView<'_>,
@@ -200,8 +218,8 @@ impl CompactionRules<'_> {
         for raw in records.iter_raw() {
             let raw = raw?;
             let is_tombstone = raw.record.value.is_none();
-            // The map of each key's latest offset was built only up to `self.end`, which may lie inside this batch. Keep the records
-            // from there on, for the next pass to examine.
+            // The map of each key's latest offset was built only up to `self.end`, which may lie
+            // inside this batch. Keep the records from there on, for the next pass to examine.
             let is_judged = raw.record.offset < self.end;
             let is_over = is_tombstone && self.may_drop_tombstones_or_marker(header);
             if !is_judged || (self.is_latest_for_key(&raw) && !is_over) {
@@ -229,7 +247,8 @@ impl CompactionRules<'_> {
 
     fn is_latest_for_key(&self, raw: &RawRecord<'_>) -> bool {
         let latest = raw.record.key.map(|key| self.map.get(key));
-        // If the key is not in the offset map, no newer record with that key is known, so this record counts as the latest.
+        // If the key is not in the offset map, no newer record with that key is known, so this
+        // record counts as the latest.
         latest.is_some_and(|latest| latest.is_none_or(|latest| raw.record.offset >= latest))
     }
 
@@ -241,11 +260,12 @@ impl CompactionRules<'_> {
                 .is_some_and(|horizon| horizon <= self.expiry)
     }
 
-    /// Whether this is the newest batch whose tombstones or transaction marker have expired. Compaction keeps that batch's header, so that
-    /// a cluster that mirrors this log can tell that it may have missed a deletion.
+    /// Whether this is the newest batch whose tombstones or transaction marker have expired.
+    /// Compaction keeps that batch's header, so that a cluster that mirrors this log can tell that
+    /// it may have missed a deletion.
     ///
-    /// Also true for an even newer batch that has a delete horizon but is already empty. Another replica, whose clock is ahead, may have
-    /// removed that batch's tombstones as expired.
+    /// Also true for an even newer batch that has a delete horizon but is already empty. Another
+    /// replica, whose clock is ahead, may have removed that batch's tombstones as expired.
     fn is_last_batch_past_delete_horizon(&self, header: &BatchHeader) -> bool {
         let offset = Some(header.last_offset());
         let is_emptied = header.record_count() == 0 && header.delete_horizon().is_some();
@@ -256,7 +276,8 @@ impl CompactionRules<'_> {
         self.now.saturating_add(self.delete_retention)
     }
 
-    /// Whether the batch must survive compaction to preserve the last sequence number or the epoch of an active producer.
+    /// Whether the batch must survive compaction to preserve the last sequence number or the epoch
+    /// of an active producer.
     fn is_last_batch_of_producer(&self, header: &BatchHeader) -> bool {
         let last = header.producer_id().and_then(|id| self.producers.get(&id));
         let is_control = header.attributes().is_control();
@@ -282,8 +303,8 @@ impl CompactionRules<'_> {
             (true, 0) => RetainedBatchContent::Whole,
             (true, _) => RetainedBatchContent::Changed(rebuild_without_records(header)?),
         };
-        // If this was the last remaining batch of a transaction, the transaction's marker becomes removable. Set `expires` to schedule a
-        // pass that checks the marker again.
+        // If this was the last remaining batch of a transaction, the transaction's marker becomes
+        // removable. Set `expires` to schedule a pass that checks the marker again.
         let attributes = header.attributes();
         let may_free_marker =
             !is_needed && attributes.is_transactional() && !attributes.is_control();

@@ -1,5 +1,5 @@
-//! The two scans that the cleaner makes before it rewrites segments. The first scan finds the aborted transactions. The second scan builds
-//! the map from each key to its latest offset.
+//! The two scans that the cleaner makes before it rewrites segments. The first scan finds the
+//! aborted transactions. The second scan builds the map from each key to its latest offset.
 
 use super::error::CleanError;
 use super::offset_map::OffsetMap;
@@ -15,26 +15,33 @@ use crate::segment::checked::VerifyingBatchReader;
 
 use crate::view::LogView;
 
-/// What the cleaner learns from the batch headers and transaction markers of a log, before it reads any keys.
+/// What the cleaner learns from the batch headers and transaction markers of a log, before it reads
+/// any keys.
 #[derive(Debug)]
 pub(super) struct HeaderAndMarkerScan {
     pub(super) aborted: Vec<AbortedTxn>,
-    /// The number of records in the dirty data batches of the range to clean. The offset map needs room for at most this many keys.
+    /// The number of records in the dirty data batches of the range to clean. The offset map needs
+    /// room for at most this many keys.
     pub(super) dirty_records: u64,
-    /// The offset at which compaction must stop: the end of the range to clean, or the start of the oldest open transaction if lower.
+    /// The offset at which compaction must stop: the end of the range to clean, or the start of the
+    /// oldest open transaction if lower.
     pub(super) end: Offset,
-    /// The last offset of the newest batch whose tombstones or transaction marker have expired, within the range to clean.
+    /// The last offset of the newest batch whose tombstones or transaction marker have expired,
+    /// within the range to clean.
     pub(super) last_expired: Option<Offset>,
-    /// Whether the scan saw a control batch or a batch with a delete horizon (an expiry time for its tombstones).
+    /// Whether the scan saw a control batch or a batch with a delete horizon (an expiry time for
+    /// its tombstones).
     pub(super) may_have_deletes: bool,
 }
 
 /// Scans the log from its first segment, mainly to find the aborted transactions.
 ///
-/// The scan stops at the end of `range`, unless transactions are still open there: then it reads on to find their markers. It never
-/// passes `stable_end`, because later batches may still be truncated.
+/// The scan stops at the end of `range`, unless transactions are still open there: then it reads on
+/// to find their markers. It never passes `stable_end`, because later batches may still be
+/// truncated.
 ///
-/// For each producer in `producers`, also stores the offset of its last data record before the end of `range`.
+/// For each producer in `producers`, also stores the offset of its last data record before the end
+/// of `range`.
 pub(super) fn scan_transactions(
     view: &LogView,
     range: &CleaningRange,
@@ -57,7 +64,8 @@ pub(super) fn scan_transactions(
         }
         let fault = |source| CleanError::Segment { base, source };
         let file = visible.file().map_err(fault)?;
-        // Verify each batch, although this scan uses mostly headers. A damaged header could make the cleaner drop the wrong records.
+        // Verify each batch, although this scan uses mostly headers. A damaged header could make
+        // the cleaner drop the wrong records.
         let mut reader = VerifyingBatchReader::new(
             view.expected_segment_contents(at, visible),
             file,
@@ -116,10 +124,11 @@ pub(super) fn batch_error(header: &BatchHeader, source: RuleError) -> CleanError
     }
 }
 
-/// Adds the keys of the dirty records in `range` to `map`, skipping aborted records. Stops early if the map is full.
+/// Adds the keys of the dirty records in `range` to `map`, skipping aborted records. Stops early if
+/// the map is full.
 ///
-/// Returns the offset at which the scan stopped. The scan can stop in the middle of a batch. Otherwise a batch with more keys than the map
-/// can hold could never be compacted.
+/// Returns the offset at which the scan stopped. The scan can stop in the middle of a batch.
+/// Otherwise a batch with more keys than the map can hold could never be compacted.
 pub(super) fn fill_offset_map(
     view: &LogView,
     range: &CleaningRange,
@@ -168,7 +177,8 @@ pub(super) fn fill_offset_map(
     Ok(found.end)
 }
 
-/// Returns `end`, the offset at which the offset map became full. Fails with `MapTooSmall` if not even the first uncompacted record fit.
+/// Returns `end`, the offset at which the offset map became full. Fails with `MapTooSmall` if not
+/// even the first uncompacted record fit.
 fn fail_if_no_record_fit_in_map(range: &CleaningRange, end: Offset) -> Result<Offset, CleanError> {
     if end > range.first_dirty {
         Ok(end)
@@ -177,7 +187,8 @@ fn fail_if_no_record_fit_in_map(range: &CleaningRange, end: Offset) -> Result<Of
     }
 }
 
-/// Adds the keys of the batch's uncompacted records to `map`. If a key does not fit, stops and returns the offset of that record.
+/// Adds the keys of the batch's uncompacted records to `map`. If a key does not fit, stops and
+/// returns the offset of that record.
 fn add_batch_keys(
     batch: &BatchView<'_>,
     range: &CleaningRange,

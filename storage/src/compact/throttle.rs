@@ -1,11 +1,13 @@
-//! Computes the pauses that enforce `log.cleaner.io.max.bytes.per.second`. Pure: it uses no I/O and no clock.
+//! Computes the pauses that enforce `log.cleaner.io.max.bytes.per.second`. Pure: it uses no I/O and
+//! no clock.
 
 use std::time::Duration;
 
 use crate::pace::TokenBucket;
 use crate::time::MonoMillis;
 
-/// Limits the burst after an idle period. At a rate of 1000 bytes per second, a window of 500 ms allows 500 bytes without a pause.
+/// Limits the burst after an idle period. At a rate of 1000 bytes per second, a window of 500 ms
+/// allows 500 bytes without a pause.
 const BURST_WINDOW: Duration = Duration::from_millis(500);
 
 /// The rate limiter of one cleaner thread.
@@ -35,7 +37,8 @@ impl Throttle {
             return Duration::ZERO;
         };
         let wait = self.bucket.take_bytes(now, rate, bytes);
-        // Converting through `MonoMillis` rounds the wait down to whole milliseconds. The token bucket adds the remainder to a later wait.
+        // Converting through `MonoMillis` rounds the wait down to whole milliseconds. The token
+        // bucket adds the remainder to a later wait.
         now.saturating_add(wait).since(now)
     }
 }
@@ -53,7 +56,8 @@ mod tests {
             throttle.delay_after(100, at(100)),
             Duration::from_millis(100)
         );
-        // Even after an idle minute, only 500 bytes (half a second at this rate) pass without a pause.
+        // Even after an idle minute, only 500 bytes (half a second at this rate) pass without a
+        // pause.
         assert_eq!(throttle.delay_after(500, at(60_000)), Duration::ZERO);
         assert_eq!(
             throttle.delay_after(1000, at(60_000)),

@@ -1,12 +1,16 @@
-//! Tracks transactions during compaction, to find aborted batches and obsolete markers. Pure: it uses no I/O and no clock.
+//! Tracks transactions during compaction, to find aborted batches and obsolete markers. Pure: it
+//! uses no I/O and no clock.
 //!
-//! Only the marker at the end of a transaction shows whether the transaction was aborted. The cleaner therefore collects the aborted
-//! transactions in a first scan, before it decides which batches to keep.
+//! Only the marker at the end of a transaction shows whether the transaction was aborted. The
+//! cleaner therefore collects the aborted transactions in a first scan, before it decides which
+//! batches to keep.
 //!
-//! - The records of an aborted transaction are removed the first time that their segment is compacted.
-//! - A marker is kept if the cleaner has seen any batch of the marker's transaction in this pass, even an empty batch. Without the marker,
-//!   a reader would consider the transaction open.
-//! - Any other marker gets an expiry time (its delete horizon), after which the marker may be removed.
+//! - The records of an aborted transaction are removed the first time that their segment is
+//!   compacted.
+//! - A marker is kept if the cleaner has seen any batch of the marker's transaction in this pass,
+//!   even an empty batch. Without the marker, a reader would consider the transaction open.
+//! - Any other marker gets an expiry time (its delete horizon), after which the marker may be
+//!   removed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -71,16 +75,17 @@ impl AbortedTxnCollector {
 pub(crate) struct TxnTracker {
     /// The aborted transactions whose first batch the scan has not reached yet, in offset order.
     upcoming_aborted: VecDeque<AbortedTxn>,
-    /// The producers that have an aborted transaction whose start the scan has reached, but not yet its abort marker. The value says
-    /// whether the scan has seen a data batch of that transaction.
+    /// The producers that have an aborted transaction whose start the scan has reached, but not yet
+    /// its abort marker. The value says whether the scan has seen a data batch of that transaction.
     aborted: BTreeMap<ProducerId, bool>,
-    /// The producers whose current transaction will commit or has no marker yet. A producer is added when the scan sees its data batch.
+    /// The producers whose current transaction will commit or has no marker yet. A producer is
+    /// added when the scan sees its data batch.
     committed: BTreeSet<ProducerId>,
 }
 
 impl TxnTracker {
-    /// Creates a tracker for a scan that begins at offset `from`. Transactions that were aborted before `from` are left out, because the
-    /// scan would never see the markers that end them.
+    /// Creates a tracker for a scan that begins at offset `from`. Transactions that were aborted
+    /// before `from` are left out, because the scan would never see the markers that end them.
     pub(crate) fn new(aborted: &[AbortedTxn], from: Offset) -> Self {
         let upcoming_aborted = aborted.iter().filter(|txn| txn.marker >= from);
         Self {
@@ -109,8 +114,8 @@ impl TxnTracker {
 
     /// Advances past a control batch. `marker` is the batch's transaction marker, if it has one.
     ///
-    /// Returns true if the batch is obsolete: either it is empty, or the scan saw no data batch of its transaction. A batch without a
-    /// producer id is never obsolete.
+    /// Returns true if the batch is obsolete: either it is empty, or the scan saw no data batch of
+    /// its transaction. A batch without a producer id is never obsolete.
     pub(crate) fn observe_control_batch(
         &mut self,
         header: &BatchHeader,
@@ -121,8 +126,9 @@ impl TxnTracker {
             return false;
         };
         match marker {
-            // The batch holds no commit or abort marker. If it is empty, it is left over from an earlier compaction, and is obsolete.
-            // Otherwise its control record has an unknown type, and is kept.
+            // The batch holds no commit or abort marker. If it is empty, it is left over from an
+            // earlier compaction, and is obsolete. Otherwise its control record has an unknown
+            // type, and is kept.
             None => header.record_count() == 0,
             Some(marker) if marker.is_commit => !self.committed.remove(&producer),
             Some(_) => !self.aborted.remove(&producer).unwrap_or(false),

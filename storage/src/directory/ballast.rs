@@ -1,8 +1,9 @@
 //! The reserve file `.ballast`, which occupies disk space that can be freed when the disk is full.
 //!
-//! When the disk fills up, the broker refuses produce requests and deletes this file. Internal writes, such as those of the coordinators,
-//! can then use the freed space. Once enough space is free (see `free_bytes_needed_to_resume_writes`), the broker recreates the file and
-//! accepts produce requests again.
+//! When the disk fills up, the broker refuses produce requests and deletes this file. Internal
+//! writes, such as those of the coordinators, can then use the freed space. Once enough space is
+//! free (see `free_bytes_needed_to_resume_writes`), the broker recreates the file and accepts
+//! produce requests again.
 
 use std::io;
 use std::sync::Arc;
@@ -20,8 +21,9 @@ const ZERO_FILL_CHUNK_BYTES: usize = 1 << 20;
 
 /// Creates the file that reserves `bytes` of disk space.
 ///
-/// If the disk is too full and the directory has been used before (`is_used`), returns `Ok(false)` without creating the file. The
-/// node can then still start, so that an operator can read or delete data.
+/// If the disk is too full and the directory has been used before (`is_used`), returns `Ok(false)`
+/// without creating the file. The node can then still start, so that an operator can read or delete
+/// data.
 pub(crate) fn reserve_disk_space_at_startup(
     fs: &dyn Fs,
     dir: &std::path::Path,
@@ -38,12 +40,14 @@ pub(crate) fn reserve_disk_space_at_startup(
     create_space_reserve_file(fs, dir, bytes)
         .map(|()| true)
         .inspect_err(|_| {
-            // Remove the partly written file, so that a failed startup does not leave the disk full.
+            // Remove the partly written file, so that a failed startup does not leave the disk
+            // full.
             let _ = fs.remove(&dir.join(FILE_NAME));
         })
 }
 
-/// How many bytes must be free before a directory on a full disk accepts writes again. `bytes` is the size of the directory's reserve file.
+/// How many bytes must be free before a directory on a full disk accepts writes again. `bytes` is
+/// the size of the directory's reserve file.
 pub(crate) fn free_bytes_needed_to_resume_writes(bytes: u64) -> u64 {
     bytes.saturating_mul(2).max(FREE_BYTES_TO_RESUME_WRITES_MIN)
 }
@@ -53,7 +57,8 @@ fn has_room_to_accept_writes(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> 
     fs.space(dir).is_ok_and(|space| space.available >= room)
 }
 
-/// Creates the reserve file with a size of `bytes`, or extends an existing file. Writes zeros if preallocating the space fails.
+/// Creates the reserve file with a size of `bytes`, or extends an existing file. Writes zeros if
+/// preallocating the space fails.
 fn create_space_reserve_file(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> io::Result<()> {
     if bytes == 0 {
         return Ok(());
@@ -79,8 +84,9 @@ fn create_space_reserve_file(fs: &dyn Fs, dir: &std::path::Path, bytes: u64) -> 
     file.sync()
 }
 
-/// Called when the disk is full. Frees space by deleting the reserve file, which is kept for that purpose. Then polls until the disk has
-/// enough room to recreate the file and to accept appends again.
+/// Called when the disk is full. Frees space by deleting the reserve file, which is kept for that
+/// purpose. Then polls until the disk has enough room to recreate the file and to accept appends
+/// again.
 pub(super) fn on_disk_full(directory: &Arc<Directory>) {
     if directory.is_offline() || !directory.is_full() {
         return;

@@ -1,7 +1,9 @@
-//! Tracks the logs that may have lost synced records at their end. Such a log is called *in doubt* (docs/formats/log-directory.md).
+//! Tracks the logs that may have lost synced records at their end. Such a log is called *in doubt*
+//! (docs/formats/log-directory.md).
 //!
-//! Before recovery truncates such a log, it adds the log to the file `logs-in-doubt`, because truncating removes the evidence of the
-//! loss. `start_persisting` creates that file. While the file does not exist, the list is kept only in memory.
+//! Before recovery truncates such a log, it adds the log to the file `logs-in-doubt`, because
+//! truncating removes the evidence of the loss. `start_persisting` creates that file. While the
+//! file does not exist, the list is kept only in memory.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -25,11 +27,13 @@ pub(crate) struct LogsInDoubt {
     fs: Arc<dyn Fs>,
     dir: PathBuf,
     keys: Mutex<LogKeys>,
-    /// The logs whose warning about lost records has not been logged yet. `keys` cannot serve this purpose: a log that is its partition's
-    /// only replica can leave `keys` before the recovery scan has logged the warning.
+    /// The logs whose warning about lost records has not been logged yet. `keys` cannot serve this
+    /// purpose: a log that is its partition's only replica can leave `keys` before the recovery
+    /// scan has logged the warning.
     unreported: Mutex<LogKeys>,
-    /// The contents of the `logs-in-doubt` file, or `None` if the file is not in use. This lock is held while the file is written. It is
-    /// separate from the lock on `keys`, so that lookups never wait for the disk.
+    /// The contents of the `logs-in-doubt` file, or `None` if the file is not in use. This lock is
+    /// held while the file is written. It is separate from the lock on `keys`, so that lookups
+    /// never wait for the disk.
     stored: Mutex<Option<Vec<u8>>>,
 }
 
@@ -44,7 +48,8 @@ impl LogsInDoubt {
         }
     }
 
-    /// Loads the list of logs that may have lost synced records. If the file is damaged, every log that `all` returns is put on the list.
+    /// Loads the list of logs that may have lost synced records. If the file is damaged, every log
+    /// that `all` returns is put on the list.
     pub(crate) fn load(&self, all: impl FnOnce() -> LogKeys) -> io::Result<()> {
         let bytes = match read_all(&*self.fs, &self.dir.join(FILE), FILE_BYTES_MAX) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -63,8 +68,8 @@ impl LogsInDoubt {
         self.keys.lock().contains(&key)
     }
 
-    /// Records that the logs in `keys` may have lost synced records. If the `logs-in-doubt` file is in use, also writes and syncs
-    /// that file.
+    /// Records that the logs in `keys` may have lost synced records. If the `logs-in-doubt` file is
+    /// in use, also writes and syncs that file.
     pub(crate) fn mark_in_doubt(
         &self,
         keys: impl IntoIterator<Item = LogKey>,
@@ -85,13 +90,14 @@ impl LogsInDoubt {
         self.keys.lock().iter().copied().collect()
     }
 
-    /// Takes the log off the list of logs that may have lost synced records, and returns whether the log was listed. The next
-    /// [`Self::save`] writes the change to disk.
+    /// Takes the log off the list of logs that may have lost synced records, and returns whether
+    /// the log was listed. The next [`Self::save`] writes the change to disk.
     pub(crate) fn unmark_log(&self, key: LogKey) -> bool {
         self.keys.lock().remove(&key)
     }
 
-    /// Starts storing on disk which logs may have lost synced records. Creates the `logs-in-doubt` file if it does not exist.
+    /// Starts storing on disk which logs may have lost synced records. Creates the `logs-in-doubt`
+    /// file if it does not exist.
     pub(crate) fn start_persisting(&self) -> Result<(), Fault> {
         self.stored.lock().get_or_insert_default();
         self.save()

@@ -1,17 +1,20 @@
 //! Flushes logs in groups, so that many logs share one sync of the partition journal.
 //!
-//! If the write-ahead log is enabled, logs with few new bytes are flushed by copying those bytes to the write-ahead log. The remaining logs
-//! are flushed in these steps:
+//! If the write-ahead log is enabled, logs with few new bytes are flushed by copying those bytes to
+//! the write-ahead log. The remaining logs are flushed in these steps:
 //!
 //! 1. Ask the kernel to start writing all logs of the group. This step is only an optimization.
 //! 2. Sync each log's data, leader epochs and directory entries.
-//! 3. Sync the journal if a log's *dirty mark* is not durable yet. That mark makes recovery scan the log after a crash.
+//! 3. Sync the journal if a log's *dirty mark* is not durable yet. That mark makes recovery scan
+//!    the log after a crash.
 //! 4. Report success. Recovery is now certain to find the flushed records (invariant S6).
 //!
-//! A dirty log also has a flush timer. The timer flushes the log, and clears the dirty mark unless a write or file operation is pending.
+//! A dirty log also has a flush timer. The timer flushes the log, and clears the dirty mark unless
+//! a write or file operation is pending.
 //!
-//! No log is in a group twice. Each group comes either from the flush queue or from the flush timers. A log has at most one
-//! queued flush and one flush timer. A retry goes through the same queue or timer.
+//! No log is in a group twice. Each group comes either from the flush queue or from the flush
+//! timers. A log has at most one queued flush and one flush timer. A retry goes through the same
+//! queue or timer.
 
 use std::sync::{Arc, Weak};
 
@@ -24,12 +27,13 @@ use crate::time::MonoMillis;
 use crate::view::LogView;
 use crate::write_ahead::{self, LogAwaitingFlush, WRITE_BYTES_MAX};
 
-/// When logs are synced in parallel, one thread is used for about this many logs. A thread for each log would be wasteful, because
-/// starting a thread costs about as much CPU time as four syncs.
+/// When logs are synced in parallel, one thread is used for about this many logs. A thread for each
+/// log would be wasteful, because starting a thread costs about as much CPU time as four syncs.
 pub(crate) const LOGS_PER_THREAD: usize = 8;
 
-/// Flushes the open logs among `logs` in groups of limited size. Sends `Flushed` or `FlushFailed` for each log, except that after a
-/// temporary failure it sends nothing and retries the flush later.
+/// Flushes the open logs among `logs` in groups of limited size. Sends `Flushed` or `FlushFailed`
+/// for each log, except that after a temporary failure it sends nothing and retries the flush
+/// later.
 pub(crate) fn flush(directory: &Arc<Directory>, logs: Vec<Arc<LogShared>>, threads: Parallelism) {
     let mut logs = try_flush_via_write_ahead_log(directory, logs)
         .into_iter()
@@ -42,7 +46,8 @@ pub(crate) fn flush(directory: &Arc<Directory>, logs: Vec<Arc<LogShared>>, threa
     }
 }
 
-/// Flushes logs by copying their new bytes to the shared write-ahead log, where possible. Returns the logs that must sync their own files.
+/// Flushes logs by copying their new bytes to the shared write-ahead log, where possible. Returns
+/// the logs that must sync their own files.
 fn try_flush_via_write_ahead_log(
     directory: &Directory,
     logs: Vec<Arc<LogShared>>,
@@ -74,7 +79,8 @@ fn try_flush_via_write_ahead_log(
     others
 }
 
-/// Flushes the logs with one sync of the write-ahead log. Returns the logs that must sync their own files instead.
+/// Flushes the logs with one sync of the write-ahead log. Returns the logs that must sync their own
+/// files instead.
 fn try_flush_group_via_write_ahead_log(
     directory: &Directory,
     group: Vec<LogAwaitingFlush>,
@@ -87,8 +93,9 @@ fn try_flush_group_via_write_ahead_log(
     refused.into_iter().map(|(log, _)| log).collect()
 }
 
-/// Flushes the log `first`, whose flush timer has fired, together with other logs whose timers are due. If a flushed log has stayed idle,
-/// the journal then records that the log needs no recovery after a crash.
+/// Flushes the log `first`, whose flush timer has fired, together with other logs whose timers are
+/// due. If a flushed log has stayed idle, the journal then records that the log needs no recovery
+/// after a crash.
 pub(crate) fn flush_logs_with_due_timers(
     directory: &Arc<Directory>,
     first: Weak<LogShared>,
@@ -101,7 +108,8 @@ pub(crate) fn flush_logs_with_due_timers(
     let timers = std::iter::once(first).chain(due);
     for log in timers.filter_map(|log| log.upgrade()) {
         if !load.try_add_log(log.unsynced_bytes()) {
-            // The group is full. Requeue this log's timer as due immediately, so that the log is flushed with a later group.
+            // The group is full. Requeue this log's timer as due immediately, so that the log is
+            // flushed with a later group.
             directory
                 .queue
                 .set_timer(MonoMillis::ZERO, TimerAction::Settle(Arc::downgrade(&log)));
@@ -112,7 +120,8 @@ pub(crate) fn flush_logs_with_due_timers(
     flush_logs_together(directory, group, true, threads);
 }
 
-/// Asks the kernel to start writing each log's active segment to disk, and does not wait. The later syncs then finish sooner.
+/// Asks the kernel to start writing each log's active segment to disk, and does not wait. The later
+/// syncs then finish sooner.
 fn start_write_back(directory: &Directory, logs: &[Arc<LogShared>]) {
     for log in logs.iter().take_while(|_| !directory.is_offline()) {
         if let Err(source) = log.start_sync() {
@@ -121,7 +130,8 @@ fn start_write_back(directory: &Directory, logs: &[Arc<LogShared>]) {
     }
 }
 
-/// Syncs a log's files, and returns the state of the log that is now durable. The error says whether a retry may succeed.
+/// Syncs a log's files, and returns the state of the log that is now durable. The error says
+/// whether a retry may succeed.
 fn sync_log(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, SyncFailure> {
     let view = log.view.load_full();
     if directory.is_offline() {
@@ -135,7 +145,8 @@ fn sync_log(directory: &Directory, log: &LogShared) -> Result<Arc<LogView>, Sync
     } else {
         SyncFailure::Permanent
     };
-    // A failed sync takes the directory offline (invariant S7). Do that now, so that parallel flush threads stop syncing too.
+    // A failed sync takes the directory offline (invariant S7). Do that now, so that parallel flush
+    // threads stop syncing too.
     directory.handle_fault(fault);
     Err(failed)
 }
@@ -176,7 +187,8 @@ fn flush_logs_together(
     sync_journal_if_logs_newly_dirty(directory, synced.iter().map(|(log, _)| &**log));
     for (log, view) in synced {
         complete_flush(directory, &log, || {
-            // The records are durable even if `finish_flush` fails. The journal then keeps an older recovery point, so recovery scans more.
+            // The records are durable even if `finish_flush` fails. The journal then keeps an older
+            // recovery point, so recovery scans more.
             if let Err(error) = log.finish_flush(&view, is_settling) {
                 directory.handle_fault(Fault::from_io_error(error));
             }
@@ -184,7 +196,8 @@ fn flush_logs_together(
     }
 }
 
-/// Syncs the journal if it has an unsynced record that marks one of `logs` as dirty. That record makes recovery scan the log after a crash.
+/// Syncs the journal if it has an unsynced record that marks one of `logs` as dirty. That record
+/// makes recovery scan the log after a crash.
 fn sync_journal_if_logs_newly_dirty<'a>(
     directory: &Directory,
     mut logs: impl Iterator<Item = &'a LogShared>,
@@ -196,7 +209,8 @@ fn sync_journal_if_logs_newly_dirty<'a>(
     }
 }
 
-/// Sends `FlushFailed` if the directory is offline. Otherwise calls `finish` to advance the log's flushed offset, and sends `Flushed`.
+/// Sends `FlushFailed` if the directory is offline. Otherwise calls `finish` to advance the log's
+/// flushed offset, and sends `Flushed`.
 fn complete_flush(directory: &Directory, log: &LogShared, finish: impl FnOnce()) {
     if directory.is_offline() {
         directory.events.partition(log.key, LogEvent::FlushFailed);

@@ -1,4 +1,5 @@
-//! Tracks whether a data directory is online. The first fatal I/O error takes it offline until a restart (invariant S7).
+//! Tracks whether a data directory is online. The first fatal I/O error takes it offline until a
+//! restart (invariant S7).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -50,8 +51,9 @@ impl Health {
 
     /// Takes the directory offline. Only the first failure is recorded.
     pub(crate) fn take_offline(&self, source: io::Error) {
-        // Invariant S7: a failed sync is never retried. The kernel may have dropped the dirty pages, so a second sync could falsely report
-        // success. The directory goes offline instead, and its partitions fail over to other replicas.
+        // Invariant S7: a failed sync is never retried. The kernel may have dropped the dirty
+        // pages, so a second sync could falsely report success. The directory goes offline instead,
+        // and its partitions fail over to other replicas.
         let failure = DirectoryFailure {
             path: self.path.clone(),
             source,

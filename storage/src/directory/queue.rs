@@ -1,13 +1,15 @@
 //! The work queue of a directory's I/O thread. It holds flushes, jobs and timers.
 //!
-//! - The queue is bounded. `try_push` refuses a job if the queue is full. Work for an open log bypasses that check, but each log has only
-//!   a few flushes and jobs pending.
-//! - Flushes have priority, and are dequeued together so that they can share one sync of the journal.
-//! - After a flush, jobs and due timers have priority for as long as the flush took. At least one job or timer gets to run, so flushes
-//!   cannot starve other work.
-//! - Low-priority flushes, for which no client waits, are dequeued in limited numbers, so that thousands of them do not delay
-//!   acknowledgements.
-//! - Jobs are dequeued in order. Consecutive jobs on the files of different logs may run in parallel.
+//! - The queue is bounded. `try_push` refuses a job if the queue is full. Work for an open log
+//!   bypasses that check, but each log has only a few flushes and jobs pending.
+//! - Flushes have priority, and are dequeued together so that they can share one sync of the
+//!   journal.
+//! - After a flush, jobs and due timers have priority for as long as the flush took. At least one
+//!   job or timer gets to run, so flushes cannot starve other work.
+//! - Low-priority flushes, for which no client waits, are dequeued in limited numbers, so that
+//!   thousands of them do not delay acknowledgements.
+//! - Jobs are dequeued in order. Consecutive jobs on the files of different logs may run in
+//!   parallel.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -21,7 +23,8 @@ use super::group::{LogJob, SyncGroupSize};
 use crate::log::LogShared;
 use crate::time::MonoMillis;
 
-/// The maximum number of low-priority flushes in one group of flushes. More would delay the flushes for which producers are waiting.
+/// The maximum number of low-priority flushes in one group of flushes. More would delay the flushes
+/// for which producers are waiting.
 const LOW_PRIORITY_FLUSHES_AT_ONCE_MAX: usize = 64;
 
 /// A task that runs on the I/O thread.
@@ -35,25 +38,29 @@ pub(crate) enum Work {
     Job(Job),
     /// Run these jobs in parallel. No two of them use the same log or subdirectory.
     Group(Vec<LogJob>),
-    /// The log's flush timer has fired. Flush the log. If the log stays idle, record that it needs no recovery after a crash.
+    /// The log's flush timer has fired. Flush the log. If the log stays idle, record that it needs
+    /// no recovery after a crash.
     Settle(Weak<LogShared>),
 }
 
 pub(crate) enum QueuedJob {
     /// A job that runs while no other job does.
     Alone(Job),
-    /// A job on the files of one log. It may run in parallel with adjacent jobs in the queue that concern other logs.
+    /// A job on the files of one log. It may run in parallel with adjacent jobs in the queue that
+    /// concern other logs.
     OfLog(LogJob),
 }
 
 /// What the I/O thread does when a timer fires.
 pub(crate) enum TimerAction {
     Job(Job),
-    /// Flushes a log that has been written to. The reference is weak, so that the timer does not keep the files of a closed log open.
+    /// Flushes a log that has been written to. The reference is weak, so that the timer does not
+    /// keep the files of a closed log open.
     Settle(Weak<LogShared>),
 }
 
-/// The I/O thread's queue refused a request. Either the queue is full and the caller should retry later, or the directory is stopping.
+/// The I/O thread's queue refused a request. Either the queue is full and the caller should retry
+/// later, or the directory is stopping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the queue of the directory's I/O thread is full")]
 pub struct QueueFull;
@@ -71,13 +78,16 @@ struct QueueState {
     jobs: VecDeque<QueuedJob>,
     timers: BTreeMap<(MonoMillis, u64), TimerAction>,
     timers_set: u64,
-    /// When the I/O thread started its current flush, for measuring how long the flush takes. Cleared when the thread asks for more work.
+    /// When the I/O thread started its current flush, for measuring how long the flush takes.
+    /// Cleared when the thread asks for more work.
     flush_began: Option<MonoMillis>,
     /// Until this time, jobs and timers have priority over flushes.
     others_until: MonoMillis,
-    /// Whether a due timer runs before the next job. Jobs and timers take turns, so that neither kind starves the other.
+    /// Whether a due timer runs before the next job. Jobs and timers take turns, so that neither
+    /// kind starves the other.
     is_timers_turn: bool,
-    /// When the sleeping I/O thread will time out. `None` if the thread is awake or has already been notified.
+    /// When the sleeping I/O thread will time out. `None` if the thread is awake or has already
+    /// been notified.
     sleeps_until: Option<MonoMillis>,
     is_closed: bool,
 }
@@ -106,7 +116,8 @@ impl Queue {
         self.state.lock()
     }
 
-    /// Wakes the I/O thread if it would sleep past `due`. Otherwise skips the notification, which would cost a system call.
+    /// Wakes the I/O thread if it would sleep past `due`. Otherwise skips the notification, which
+    /// would cost a system call.
     fn wake_io_thread_for_deadline(&self, mut state: MutexGuard<'_, QueueState>, due: MonoMillis) {
         if state.sleeps_until.take_if(|until| due < *until).is_some() {
             // Unlock first, because the woken thread needs the lock at once.
@@ -115,7 +126,8 @@ impl Queue {
         }
     }
 
-    /// Queues a job, unless the queue is full or closed. Use this method for jobs that could otherwise pile up without limit.
+    /// Queues a job, unless the queue is full or closed. Use this method for jobs that could
+    /// otherwise pile up without limit.
     pub(crate) fn try_push(&self, job: QueuedJob) -> Result<(), QueueFull> {
         let mut state = self.lock();
         if state.jobs.len() >= self.capacity || state.is_closed {
@@ -131,21 +143,24 @@ impl Queue {
         self.push(QueuedJob::Alone(job));
     }
 
-    /// Queues a job, even if the queue is full. The variant of `job` determines whether other jobs may run in parallel with it.
+    /// Queues a job, even if the queue is full. The variant of `job` determines whether other jobs
+    /// may run in parallel with it.
     pub(crate) fn push(&self, job: QueuedJob) {
         let mut state = self.lock();
         state.jobs.push_back(job);
         self.wake_io_thread_for_deadline(state, MonoMillis::ZERO);
     }
 
-    /// Queues a flush of the log. The caller must ensure that no normal-priority flush of the log is queued already.
+    /// Queues a flush of the log. The caller must ensure that no normal-priority flush of the log
+    /// is queued already.
     pub(crate) fn push_flush(&self, log: Arc<LogShared>) {
         let mut state = self.lock();
         state.flushes.push(log);
         self.wake_io_thread_for_deadline(state, MonoMillis::ZERO);
     }
 
-    /// Queues a low-priority flush of the log. Use it instead of [`Queue::push_flush`] if no client is waiting for the flush.
+    /// Queues a low-priority flush of the log. Use it instead of [`Queue::push_flush`] if no client
+    /// is waiting for the flush.
     pub(crate) fn push_low_priority_flush(&self, log: Arc<LogShared>) {
         let mut state = self.lock();
         state.low_priority_flushes.push_back(log);
@@ -160,7 +175,8 @@ impl Queue {
         self.wake_io_thread_for_deadline(state, due);
     }
 
-    /// If the earliest timer is a log's flush timer (`Settle`) and is due, removes the timer and returns the log.
+    /// If the earliest timer is a log's flush timer (`Settle`) and is due, removes the timer and
+    /// returns the log.
     pub(crate) fn take_due_flush_timer(&self, now: MonoMillis) -> Option<Weak<LogShared>> {
         let mut state = self.lock();
         let timer = state.timers.first_entry()?;
@@ -177,7 +193,8 @@ impl Queue {
         self.lock().take_work(now)
     }
 
-    /// Blocks until work is due, and returns that work. `now` reads the clock. Returns `None` if the queue is closed and no work is due.
+    /// Blocks until work is due, and returns that work. `now` reads the clock. Returns `None` if
+    /// the queue is closed and no work is due.
     pub(crate) fn wait_for_work(&self, now: impl Fn() -> MonoMillis) -> Option<Work> {
         let mut state = self.lock();
         loop {
@@ -193,7 +210,8 @@ impl Queue {
                 .keys()
                 .next()
                 .map_or(Duration::from_hours(1), |(due, _)| due.since(time));
-            // Sleep for at least a millisecond, which is the clock's resolution. A wait of zero would make this loop spin.
+            // Sleep for at least a millisecond, which is the clock's resolution. A wait of zero
+            // would make this loop spin.
             let idle = idle.max(Duration::from_millis(1));
             state.sleeps_until = Some(time.saturating_add(idle));
             state = self.wake.wait_timeout(state, idle);
@@ -308,9 +326,11 @@ mod tests {
         post(7, "a", 0, 0);
         post(7, "a", 1, 0);
         post(8, "b", 0, 0);
-        // This job must start a new group of parallel jobs. Its log (9) has the same directory, `a-0`, as the first job's log (7).
+        // This job must start a new group of parallel jobs. Its log (9) has the same directory,
+        // `a-0`, as the first job's log (7).
         post(9, "a", 0, 0);
-        // Starts a new group: the topic name differs, but the log id (9) and the partition (0) match the previous job.
+        // Starts a new group: the topic name differs, but the log id (9) and the partition (0)
+        // match the previous job.
         post(9, "c", 0, 0);
         post(9, "c", 1, 0);
         queue.push_exclusive_job(Box::new(|_| ()));
@@ -324,8 +344,9 @@ mod tests {
         assert_eq!(sizes.collect::<Vec<_>>(), [3, 1, 2, 0, 1, 1]);
     }
 
-    /// Regression test. Retention visits the closed logs in a chain of jobs, in which each job queues the next. A long chain used to starve
-    /// the timers for minutes, which delayed timed flushes and the recovery from a full disk.
+    /// Regression test. Retention visits the closed logs in a chain of jobs, in which each job
+    /// queues the next. A long chain used to starve the timers for minutes, which delayed timed
+    /// flushes and the recovery from a full disk.
     #[test]
     fn a_stream_of_jobs_does_not_starve_timers() {
         let queue = Queue::new(8);

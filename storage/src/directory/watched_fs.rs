@@ -1,10 +1,14 @@
-//! A file system wrapper that detects a hung or broken disk. It times the slow calls, and takes the directory offline on a disk error.
+//! A file system wrapper that detects a hung or broken disk. It times the slow calls, and takes the
+//! directory offline on a disk error.
 //!
 //! - Calls such as syncs, opens and renames are timed. Writes to the page cache are not.
-//! - Reads are timed only on threads that have called `watch_reads_of_this_thread`. The threads that serve requests need not call it,
-//!   because a separate check detects when those threads hang.
-//! - The timing of a sync or read starts after a grace period, so that a busy disk is not mistaken for a hung disk.
-//! - A disk error during a client's read also takes the directory offline. Otherwise clients would retry on the broken disk forever.
+//! - Reads are timed only on threads that have called `watch_reads_of_this_thread`. The threads
+//!   that serve requests need not call it, because a separate check detects when those threads
+//!   hang.
+//! - The timing of a sync or read starts after a grace period, so that a busy disk is not mistaken
+//!   for a hung disk.
+//! - A disk error during a client's read also takes the directory offline. Otherwise clients would
+//!   retry on the broken disk forever.
 
 use std::cell::Cell;
 use std::io::{self, IoSlice};
@@ -22,18 +26,20 @@ use crate::time::WallMillis;
 
 /// The minimum throughput that is expected of a healthy disk: 32 MB/s.
 const SLOW_DISK_BYTES_PER_MS: u64 = 32_000;
-/// A file system call gets extra time before the disk counts as hung, in proportion to the bytes that it must transfer. This is the most
-/// extra time that a call can get. Without the cap, a disk that hangs during a large sync would go unnoticed for too long.
+/// A file system call gets extra time before the disk counts as hung, in proportion to the bytes
+/// that it must transfer. This is the most extra time that a call can get. Without the cap, a disk
+/// that hangs during a large sync would go unnoticed for too long.
 const HANG_DETECTION_DELAY_MAX: Duration = Duration::from_secs(10);
-/// On a healthy disk, a read may be queued behind this many bytes of other reads: 1 MB from each of 64 threads.
-/// Hung-disk detection allows each read extra time for such a backlog.
+/// On a healthy disk, a read may be queued behind this many bytes of other reads: 1 MB from each of
+/// 64 threads. Hung-disk detection allows each read extra time for such a backlog.
 const ASSUMED_READ_BACKLOG_BYTES: u64 = 64_000_000;
 
 thread_local! {
     static DETECTS_HUNG_READS: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Starts timing the calling thread's reads, so that a read that does not return counts as a hung disk.
+/// Starts timing the calling thread's reads, so that a read that does not return counts as a hung
+/// disk.
 pub fn watch_reads_of_this_thread() {
     DETECTS_HUNG_READS.set(true);
 }
@@ -56,8 +62,9 @@ impl DiskFailureDetector {
         self.run_with_delayed_hang_detection(0, call)
     }
 
-    /// Runs `call` and times it to detect a hung disk. The timing starts after a grace period, which is the time that a slow disk needs to
-    /// transfer `bytes`. The grace period is at most `HANG_DETECTION_DELAY_MAX`.
+    /// Runs `call` and times it to detect a hung disk. The timing starts after a grace period,
+    /// which is the time that a slow disk needs to transfer `bytes`. The grace period is at most
+    /// `HANG_DETECTION_DELAY_MAX`.
     fn run_with_delayed_hang_detection<T>(
         &self,
         bytes: u64,
@@ -133,8 +140,8 @@ impl File for WatchedFile {
     }
 
     fn start_sync(&self) -> io::Result<()> {
-        // Give this call as much time as a `sync` before the disk is considered hung, because `start_sync` also blocks while the disk's
-        // queue is full.
+        // Give this call as much time as a `sync` before the disk is considered hung, because
+        // `start_sync` also blocks while the disk's queue is full.
         let bytes = self.unsynced.load(Ordering::Relaxed);
         self.detector
             .run_with_delayed_hang_detection(bytes, || self.inner.start_sync())

@@ -1,4 +1,5 @@
-//! Implements `Fs` on the real file system, with unbuffered calls such as `pread` and `pwritev`. Reads and writes are retried on `EINTR`.
+//! Implements `Fs` on the real file system, with unbuffered calls such as `pread` and `pwritev`.
+//! Reads and writes are retried on `EINTR`.
 
 use std::fs;
 use std::io::{self, IoSlice};
@@ -107,7 +108,8 @@ impl Fs for StdFs {
         let mut entries = Vec::new();
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
-            // Skip names that are not UTF-8. ottla never creates them, and `DirEntry` cannot represent them.
+            // Skip names that are not UTF-8. ottla never creates them, and `DirEntry` cannot
+            // represent them.
             if let Ok(name) = entry.file_name().into_string() {
                 entries.push(DirEntry {
                     name,
@@ -174,18 +176,20 @@ impl Fs for StdFs {
     }
 }
 
-/// Locks a file with `flock` and, where possible, also with `fcntl`. The `fcntl` lock keeps out a Kafka broker, which does not use `flock`.
+/// Locks a file with `flock` and, where possible, also with `fcntl`. The `fcntl` lock keeps out a
+/// Kafka broker, which does not use `flock`.
 fn lock_file(file: &fs::File) -> io::Result<()> {
     let locked = rustix::fs::fcntl_lock(file, FlockOperation::NonBlockingLockExclusive);
-    // Fail only if another process holds the lock. Any other error is taken to mean that the file system does not support `fcntl` locks.
-    // In that case no other process can hold such a lock.
+    // Fail only if another process holds the lock. Any other error is taken to mean that the file
+    // system does not support `fcntl` locks. In that case no other process can hold such a lock.
     if let Err(Errno::AGAIN | Errno::ACCESS) = locked {
         return Err(io::ErrorKind::WouldBlock.into());
     }
     if file.try_lock().is_ok() {
         return Ok(());
     }
-    // On NFS and macOS, our own `fcntl` lock may have blocked the `flock` call. Release the `fcntl` lock and try `flock` again.
+    // On NFS and macOS, our own `fcntl` lock may have blocked the `flock` call. Release the `fcntl`
+    // lock and try `flock` again.
     let _ = rustix::fs::fcntl_lock(file, FlockOperation::Unlock);
     Ok(file.try_lock()?)
 }
@@ -203,16 +207,17 @@ fn sync_dir_entry(dir: &Path) -> io::Result<()> {
     sync_open_dir(&fs::File::open(parent)?)
 }
 
-/// Syncs an open directory. A failed sync must never be retried, so errors are wrapped in `ErrorKind::Other`. Without the wrapping, a
-/// caller could treat an error such as `ENOMEM` as temporary and retry.
+/// Syncs an open directory. A failed sync must never be retried, so errors are wrapped in
+/// `ErrorKind::Other`. Without the wrapping, a caller could treat an error such as `ENOMEM` as
+/// temporary and retry.
 fn sync_open_dir(dir: &fs::File) -> io::Result<()> {
     ottla_platform::file::sync_all(dir).map_err(io::Error::other)
 }
 
 fn sync_dir_entry_if_permitted(dir: &Path) -> io::Result<()> {
     match sync_dir_entry(dir) {
-        // This process may not open the parent directory, so it cannot sync it. Assume that another user created `dir` long ago, so that no
-        // sync is needed.
+        // This process may not open the parent directory, so it cannot sync it. Assume that another
+        // user created `dir` long ago, so that no sync is needed.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
         done => done,
     }

@@ -1,4 +1,5 @@
-//! Writes the files of an imported or restored log. All files are durable once [`LogBuilder::finish`] has succeeded.
+//! Writes the files of an imported or restored log. All files are durable once
+//! [`LogBuilder::finish`] has succeeded.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -19,13 +20,16 @@ use crate::producer_state::ProducerStates;
 use crate::recovery::epochs;
 use crate::segment::{FileKind, Segment, SegmentDir, replace_small_file, write_index_files};
 
-/// The largest offset gap between two segments that an import accepts. A larger gap suggests that a segment's file name is wrong. The
-/// import also fills each gap with empty batches, and a larger gap would need too many.
+/// The largest offset gap between two segments that an import accepts. A larger gap suggests that a
+/// segment's file name is wrong. The import also fills each gap with empty batches, and a larger
+/// gap would need too many.
 pub(super) const OFFSET_GAP_MAX: u64 = OFFSETS_PER_BATCH_MAX << 12;
 
-/// Whether `path` may be hard-linked. It must be a regular file on `device`. The current user must own it, with read and write permission.
+/// Whether `path` may be hard-linked. It must be a regular file on `device`. The current user must
+/// own it, with read and write permission.
 ///
-/// The import cannot fix the owner or mode of a hard link, because that would change Kafka's file too.
+/// The import cannot fix the owner or mode of a hard link, because that would change Kafka's file
+/// too.
 pub(super) fn may_hard_link(path: &Path, device: u64) -> bool {
     let user = rustix::process::geteuid().as_raw();
     path.symlink_metadata().is_ok_and(|it| {
@@ -75,8 +79,9 @@ impl LogBuilder {
         .map_err(|fault| self.to_import_error(fault))
     }
 
-    /// Adds the segment file `from` to the new log, and returns whether it was hard-linked. The file is copied if `tries_link` is false or
-    /// linking fails. Linking can fail even within one device, for example between two mounts.
+    /// Adds the segment file `from` to the new log, and returns whether it was hard-linked. The
+    /// file is copied if `tries_link` is false or linking fails. Linking can fail even within one
+    /// device, for example between two mounts.
     pub(super) fn link_or_copy_segment(
         &mut self,
         from: &Path,
@@ -120,10 +125,12 @@ impl LogBuilder {
         Ok(())
     }
 
-    /// Covers the offsets in `gap` with new segments, each of which holds one batch without records (a filler).
+    /// Covers the offsets in `gap` with new segments, each of which holds one batch without records
+    /// (a filler).
     ///
-    /// A filler has no timestamp, so retention uses the file's modification time. The new files get the modification time of the segment
-    /// before the gap. If the log begins with the gap, the segment after the gap is used.
+    /// A filler has no timestamp, so retention uses the file's modification time. The new files get
+    /// the modification time of the segment before the gap. If the log begins with the gap, the
+    /// segment after the gap is used.
     fn fill_gap_with_empty_batches(
         &mut self,
         gap: &Range<Offset>,
@@ -155,7 +162,8 @@ impl LogBuilder {
         Ok(())
     }
 
-    /// Writes the files that depend on the whole log, such as the epoch checkpoint. Returns the state to record in the partition journal.
+    /// Writes the files that depend on the whole log, such as the epoch checkpoint. Returns the
+    /// state to record in the partition journal.
     pub(super) fn finish(
         mut self,
         topic: &str,
@@ -176,7 +184,8 @@ impl LogBuilder {
         let log_start = replay.log_start;
         let log_end = replay.order.next_offset().max(log_start);
         if self.segments.is_empty() || replay.order.next_offset() < log_start {
-            // There is no record at or above the log start offset. Make the new log empty, starting at that offset.
+            // There is no record at or above the log start offset. Make the new log empty, starting
+            // at that offset.
             for (base, _) in self.segments.drain(..) {
                 crate::recovery::leftovers::remove_segment(&home, base)?;
             }
@@ -234,7 +243,8 @@ impl LogBuilder {
     }
 }
 
-/// Copies the first `size` bytes of `from` into the new file `to`, and gives `to` the same modification time.
+/// Copies the first `size` bytes of `from` into the new file `to`, and gives `to` the same
+/// modification time.
 fn copy_file_prefix(from: &Path, to: &Path, size: u64) -> io::Result<File> {
     let from = File::open(from)?;
     let mut to = File::create_new(to)?;

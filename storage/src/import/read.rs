@@ -29,7 +29,8 @@ pub struct FileEnd {
 /// The base offsets and sizes of a log's segments, in order.
 ///
 /// # Errors
-/// The directory cannot be read, or it contains a `.swap` file because Kafka's cleaner was interrupted while replacing segments.
+/// The directory cannot be read, or it contains a `.swap` file because Kafka's cleaner was
+/// interrupted while replacing segments.
 pub fn segments(dir: &Path) -> Result<Vec<(Offset, u64)>, ImportError> {
     let mut segments = Vec::new();
     for entry in StdFs
@@ -51,7 +52,8 @@ pub fn segments(dir: &Path) -> Result<Vec<(Offset, u64)>, ImportError> {
     Ok(segments)
 }
 
-/// Calls `accept` for each batch of a segment file. Stops when `accept` returns false, or at a batch that cannot be parsed.
+/// Calls `accept` for each batch of a segment file. Stops when `accept` returns false, or at a
+/// batch that cannot be parsed.
 ///
 /// # Errors
 /// The file cannot be read, or holds messages in a format from before Kafka 0.11.
@@ -71,8 +73,9 @@ pub fn read_batches(
             _ => break position,
         }
     };
-    // Check whether reading stopped at a legacy message, whose magic (byte 16) is 0 or 1. Zeros left by an interrupted write also look like
-    // magic 0. To exclude that case, require that the message's CRC, which starts at byte 12, does not begin with three zero bytes.
+    // Check whether reading stopped at a legacy message, whose magic (byte 16) is 0 or 1. Zeros
+    // left by an interrupted write also look like magic 0. To exclude that case, require that the
+    // message's CRC, which starts at byte 12, does not begin with three zero bytes.
     let mut head = [0; 17];
     let count = file.read_at(&mut head, position).map_err(unreadable)?;
     if count == head.len() && head[16] < 2 && head[12..15] != [0; 3] {
@@ -90,7 +93,8 @@ pub fn read_batches(
     })
 }
 
-/// Reads the `leader-epoch-checkpoint` file in `dir`. Returns `None` if the file is missing, unreadable or malformed.
+/// Reads the `leader-epoch-checkpoint` file in `dir`. Returns `None` if the file is missing,
+/// unreadable or malformed.
 pub(super) fn read_epoch_checkpoint(dir: &Path) -> Option<EpochCache> {
     decode_epochs(&read_all(&StdFs, &dir.join(LEADER_EPOCH_FILE), 16 << 20).ok()?).ok()
 }

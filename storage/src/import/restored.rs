@@ -1,7 +1,8 @@
 //! Builds a cleanly closed log from the batches of a backup (decision 0040).
 //!
-//! Invariant B1: each transaction that is open at the end of the backup gets an abort marker, if `RestoreOptions::aborts_in` is set. The
-//! markers depend only on the batches and on the caller's arguments, so every replica gets the same bytes.
+//! Invariant B1: each transaction that is open at the end of the backup gets an abort marker, if
+//! `RestoreOptions::aborts_in` is set. The markers depend only on the batches and on the caller's
+//! arguments, so every replica gets the same bytes.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write as _};
@@ -34,25 +35,30 @@ pub struct RestoreOptions {
     pub id: LogId,
     /// The log's offset range in the backup, from the log start offset to the log end offset.
     pub offsets: Range<Offset>,
-    /// The point in time that the backup represents. It is used for the timestamps of abort markers and for producer expiry.
+    /// The point in time that the backup represents. It is used for the timestamps of abort markers
+    /// and for producer expiry.
     pub moment: WallMillis,
-    /// Transactions that are open at the end of the backup get abort markers with this leader epoch. With `None`, they are left open.
+    /// Transactions that are open at the end of the backup get abort markers with this leader
+    /// epoch. With `None`, they are left open.
     pub aborts_in: Option<LeaderEpoch>,
     /// `segment.bytes`: the size limit of each restored segment.
     pub segment_bytes: u32,
-    /// `segment.ms`: the maximum time span of a segment, measured from the timestamp of its first batch.
+    /// `segment.ms`: the maximum time span of a segment, measured from the timestamp of its first
+    /// batch.
     pub segment_age: Duration,
     /// `producer.id.expiration.ms`: how long the state of an inactive producer is kept.
     pub producer_expiry: Duration,
 }
 
-/// A log that is being restored from a backup. After an error, the caller must either delete the log's directory or call `resume`.
+/// A log that is being restored from a backup. After an error, the caller must either delete the
+/// log's directory or call `resume`.
 pub struct RestoredLog {
     options: RestoreOptions,
     new: Option<LogBuilder>,
     replay: ReplayedState,
     active: Option<ActiveSegment>,
-    /// The offset after the last batch that `resume` reused from an interrupted restore. `None` if no batch was reused.
+    /// The offset after the last batch that `resume` reused from an interrupted restore. `None` if
+    /// no batch was reused.
     resumed_at: Option<Offset>,
 }
 
@@ -64,7 +70,8 @@ struct ActiveSegment {
 }
 
 impl RestoredLog {
-    /// Starts a new log, and creates its directory `dir`. If `dir` is `None`, the batches are only checked.
+    /// Starts a new log, and creates its directory `dir`. If `dir` is `None`, the batches are only
+    /// checked.
     ///
     /// # Errors
     /// The directory already exists, or cannot be written.
@@ -83,7 +90,8 @@ impl RestoredLog {
         })
     }
 
-    /// Resumes an interrupted restore of the same backup. Keeps the intact prefix of the log in `dir`, and deletes everything else there.
+    /// Resumes an interrupted restore of the same backup. Keeps the intact prefix of the log in
+    /// `dir`, and deletes everything else there.
     ///
     /// # Errors
     /// The directory cannot be read or written.
@@ -112,13 +120,15 @@ impl RestoredLog {
         Ok(log)
     }
 
-    /// The offset from which the caller must append batches after `resume`. `None` if no batches of an earlier attempt were kept.
+    /// The offset from which the caller must append batches after `resume`. `None` if no batches of
+    /// an earlier attempt were kept.
     pub const fn resumed_at(&self) -> Option<Offset> {
         self.resumed_at
     }
 
-    /// Reuses a segment file from an interrupted restore. The file is truncated after its last valid batch and becomes the active segment.
-    /// Returns false if the file has no valid batch, or does not start at the expected offset.
+    /// Reuses a segment file from an interrupted restore. The file is truncated after its last
+    /// valid batch and becomes the active segment. Returns false if the file has no valid batch, or
+    /// does not start at the expected offset.
     fn reuse_segment_of_interrupted_restore(
         &mut self,
         base: Offset,
@@ -136,8 +146,8 @@ impl RestoredLog {
         let mut first_timestamp = None;
         let end = read_batches(path, &mut |batch| {
             let header = batch.header();
-            // Stop at the backup's end offset. The interrupted restore may have appended abort markers beyond it, but `finish` writes those
-            // again.
+            // Stop at the backup's end offset. The interrupted restore may have appended abort
+            // markers beyond it, but `finish` writes those again.
             let is_next =
                 header.last_offset() < self.options.offsets.end && self.replay.apply_batch(batch);
             if is_next {
@@ -147,7 +157,8 @@ impl RestoredLog {
             }
             is_next
         });
-        // Fail only on a read error. `OldFormat` is ignored, because the remains of an interrupted write may look like a legacy message.
+        // Fail only on a read error. `OldFormat` is ignored, because the remains of an interrupted
+        // write may look like a legacy message.
         if let Err(ImportError::Read(_, error)) = end {
             return Err(error);
         }
@@ -170,8 +181,9 @@ impl RestoredLog {
         Ok(true)
     }
 
-    /// Appends the batches in `records`, after checking their offsets, epochs and CRCs (invariants S2, S3, S4). Skips batches below the log
-    /// start offset, and batches that `resume` has already found on disk.
+    /// Appends the batches in `records`, after checking their offsets, epochs and CRCs (invariants
+    /// S2, S3, S4). Skips batches below the log start offset, and batches that `resume` has already
+    /// found on disk.
     ///
     /// # Errors
     /// A batch fails a check, or a write fails.
@@ -195,9 +207,11 @@ impl RestoredLog {
         Ok(())
     }
 
-    /// Makes the log durable. Returns the state to record in the partition journal, or `None` if the batches were only checked.
+    /// Makes the log durable. Returns the state to record in the partition journal, or `None` if
+    /// the batches were only checked.
     ///
-    /// If `options.aborts_in` is set, first appends an abort marker for each open transaction. The log can thus be longer than the backup.
+    /// If `options.aborts_in` is set, first appends an abort marker for each open transaction. The
+    /// log can thus be longer than the backup.
     ///
     /// # Errors
     /// The appended batches do not end at `options.offsets.end`, or a write fails.
@@ -234,7 +248,8 @@ impl RestoredLog {
                 self.begin_segment(header)?
             }
             None => {
-                // The log start offset may lie inside the first batch, so allow that batch to begin at a lower offset.
+                // The log start offset may lie inside the first batch, so allow that batch to begin
+                // at a lower offset.
                 self.replay.order =
                     LogOrder::new(header.base_offset().min(self.options.offsets.start), None);
                 self.begin_segment(header)?
@@ -258,10 +273,11 @@ impl RestoredLog {
                     .saturating_add(self.options.segment_age)
     }
 
-    /// Creates a new segment for the batch with this header. The segment normally begins where the previous segment ends.
+    /// Creates a new segment for the batch with this header. The segment normally begins where the
+    /// previous segment ends.
     ///
-    /// A segment can span only `OFFSETS_PER_BATCH_MAX` offsets. If the batch is too far ahead, the segment begins at the batch's
-    /// base offset.
+    /// A segment can span only `OFFSETS_PER_BATCH_MAX` offsets. If the batch is too far ahead, the
+    /// segment begins at the batch's base offset.
     /// `finish` later fills the gap between the two segments with empty batches.
     fn begin_segment(&mut self, header: &BatchHeader) -> io::Result<ActiveSegment> {
         match header.last_offset().since(self.replay.order.next_offset()) {

@@ -1,5 +1,5 @@
-//! The index of a log's aborted transactions, sorted by the offsets of their abort markers. This module also encodes and decodes the
-//! `.txnindex` files (docs/formats/indexes.md).
+//! The index of a log's aborted transactions, sorted by the offsets of their abort markers. This
+//! module also encodes and decodes the `.txnindex` files (docs/formats/indexes.md).
 
 use super::list::{AppendOnlyList, ListSnapshot};
 use crate::cursor::Cursor;
@@ -17,7 +17,8 @@ pub struct AbortedTransaction {
     pub first_offset: Offset,
     /// The offset of the abort marker.
     pub last_offset: Offset,
-    /// The last stable offset after the abort. Every transaction that ends later begins at or above this offset.
+    /// The last stable offset after the abort. Every transaction that ends later begins at or above
+    /// this offset.
     pub last_stable_offset: Offset,
 }
 
@@ -36,7 +37,8 @@ impl AbortedTransaction {
         is_possible.then_some(entry)
     }
 
-    /// Decodes a `.txnindex` file. Returns `None` if an entry is incomplete, invalid or out of order.
+    /// Decodes a `.txnindex` file. Returns `None` if an entry is incomplete, invalid or out of
+    /// order.
     pub fn decode_all(bytes: &[u8]) -> Option<Vec<Self>> {
         let entries: Option<Vec<_>> = bytes.chunks(ENTRY_BYTES).map(Self::decode).collect();
         entries.filter(|all| all.is_sorted_by(|a, b| a.last_offset < b.last_offset))
@@ -60,11 +62,13 @@ impl AbortedTransaction {
     }
 }
 
-/// The aborted transactions of a log, owned by the log's writer. An empty index allocates no memory.
+/// The aborted transactions of a log, owned by the log's writer. An empty index allocates no
+/// memory.
 #[derive(Debug, Default)]
 pub(crate) struct AbortedTxnIndex {
     list: Option<AppendOnlyList<AbortedTransaction>>,
-    /// The index of the first live entry in `list`. Earlier entries count as removed, but are still in memory.
+    /// The index of the first live entry in `list`. Earlier entries count as removed, but are still
+    /// in memory.
     first: usize,
 }
 
@@ -79,10 +83,11 @@ impl AbortedTxnIndex {
         }
     }
 
-    /// Removes the transactions whose abort markers have offsets in `from..to`. Existing snapshots are not affected.
+    /// Removes the transactions whose abort markers have offsets in `from..to`. Existing snapshots
+    /// are not affected.
     ///
-    /// Entries removed from the front stay in memory until they make up half of the list. This avoids copying the list each time retention
-    /// deletes a segment.
+    /// Entries removed from the front stay in memory until they make up half of the list. This
+    /// avoids copying the list each time retention deletes a segment.
     pub(crate) fn remove_aborted_in_range(&mut self, from: Offset, to: Offset) {
         let all = self.snapshot();
         let removed =
@@ -161,7 +166,8 @@ impl AbortedTxnSnapshot {
             .take_while(move |it| it.last_offset < to)
     }
 
-    /// The aborted transactions whose offsets, from the first record to the abort marker, overlap `from..to`.
+    /// The aborted transactions whose offsets, from the first record to the abort marker, overlap
+    /// `from..to`.
     pub(crate) fn overlapping_range(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
         let mut found = Vec::new();
         for entry in self.aborted_at_or_after(from) {

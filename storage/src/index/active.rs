@@ -1,7 +1,7 @@
 //! The in-memory offset index or time index of the active segment.
 //!
-//! [`ActiveIndex::push`] ensures that the entries are in order and that their offsets fit the file format. `SegmentIndex` decides which
-//! batches get an entry.
+//! [`ActiveIndex::push`] ensures that the entries are in order and that their offsets fit the file
+//! format. `SegmentIndex` decides which batches get an entry.
 
 use super::bytes::IndexBytes;
 use super::entry::IndexEntry;
@@ -18,7 +18,8 @@ pub struct ActiveIndex<E> {
 }
 
 impl<E: IndexEntry> ActiveIndex<E> {
-    /// Creates an empty index for the segment with base offset `base`. The index accepts as many entries as fit in `size_max` bytes.
+    /// Creates an empty index for the segment with base offset `base`. The index accepts as many
+    /// entries as fit in `size_max` bytes.
     pub fn new(base: Offset, size_max: usize) -> Self {
         Self {
             base,
@@ -30,13 +31,15 @@ impl<E: IndexEntry> ActiveIndex<E> {
     /// Loads an index from the bytes of its file, so that appending can continue.
     ///
     /// # Errors
-    /// [`IndexError::Size`] or [`IndexError::NotRising`] if the file is corrupt, and [`IndexError::Full`] if it has more entries than the
-    /// in-memory list can hold. In each case the caller must rebuild the file.
+    /// [`IndexError::Size`] or [`IndexError::NotRising`] if the file is corrupt, and
+    /// [`IndexError::Full`] if it has more entries than the in-memory list can hold. In each case
+    /// the caller must rebuild the file.
     pub fn from_bytes(base: Offset, bytes: &[u8], size_max: usize) -> Result<Self, IndexError> {
         let stored = IndexBytes::new(base, bytes);
         stored.verify()?;
         let mut index = Self::new(base, size_max);
-        // Load all entries even if they exceed `size_max`, which may have been lowered since the file was written.
+        // Load all entries even if they exceed `size_max`, which may have been lowered since the
+        // file was written.
         for entry in (0..stored.len()).filter_map(|i| stored.get(i)) {
             if !index.list.push(entry) {
                 return Err(index.index_full_error());
@@ -48,8 +51,8 @@ impl<E: IndexEntry> ActiveIndex<E> {
     /// Appends an entry.
     ///
     /// # Errors
-    /// [`IndexError::OutOfRange`], [`IndexError::NotRising`] or [`IndexError::Full`], checked in this order. After an error, the index is
-    /// unchanged.
+    /// [`IndexError::OutOfRange`], [`IndexError::NotRising`] or [`IndexError::Full`], checked in
+    /// this order. After an error, the index is unchanged.
     pub(super) fn push(&mut self, entry: E) -> Result<(), IndexError> {
         relative_offset(self.base, entry.offset())?;
         if self.last().is_some_and(|last| !entry.rises_above(last)) {
@@ -103,7 +106,8 @@ impl<E: IndexEntry> ActiveIndex<E> {
         self.list.snapshot()
     }
 
-    /// Encodes the entries in the index file format, starting at entry number `first`. Pass 0 to get the whole file.
+    /// Encodes the entries in the index file format, starting at entry number `first`. Pass 0 to
+    /// get the whole file.
     pub fn encode_from(&self, first: usize) -> Vec<u8> {
         let entries = (first..self.len()).filter_map(|i| self.list.get(i));
         entries.flat_map(|entry| entry.encode(self.base)).collect()

@@ -1,6 +1,7 @@
 //! Reads the offset index or time index of a sealed segment from the bytes of the index file.
 //!
-//! Lookups never panic on corrupt bytes, but their results are reliable only after [`IndexBytes::verify`] has succeeded.
+//! Lookups never panic on corrupt bytes, but their results are reliable only after
+//! [`IndexBytes::verify`] has succeeded.
 
 use std::marker::PhantomData;
 
@@ -75,7 +76,8 @@ impl<'a, E: IndexEntry> IndexBytes<'a, E> {
         self.get(self.len().checked_sub(1)?)
     }
 
-    /// The size in bytes of the entries below `offset`. Truncating the file to this size removes all entries at or above `offset`.
+    /// The size in bytes of the entries below `offset`. Truncating the file to this size removes
+    /// all entries at or above `offset`.
     pub fn size_below(&self, offset: Offset) -> usize {
         let is_below = |i| self.get(i).is_some_and(|entry| entry.offset() < offset);
         partition_point(self.len(), is_below) * E::SIZE

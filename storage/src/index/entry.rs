@@ -17,9 +17,11 @@ pub trait IndexEntry: Copy {
     /// Whether this entry may follow `last` in an index.
     fn rises_above(self, last: Self) -> bool;
 
-    /// Encodes the entry as [`Self::SIZE`] bytes. The entry's offset must be between the segment's `base` offset and `base + i32::MAX`.
+    /// Encodes the entry as [`Self::SIZE`] bytes. The entry's offset must be between the segment's
+    /// `base` offset and `base + i32::MAX`.
     fn encode(self, base: Offset) -> impl Iterator<Item = u8>;
 
-    /// Decodes the entry at the start of `bytes`. Returns `None` if the entry is incomplete or invalid.
+    /// Decodes the entry at the start of `bytes`. Returns `None` if the entry is incomplete or
+    /// invalid.
     fn decode(base: Offset, bytes: &[u8]) -> Option<Self>;
 }

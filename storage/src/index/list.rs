@@ -1,18 +1,19 @@
 //! An append-only list with one writer and lock-free readers.
 //!
-//! An entry never changes once it is written. A reader's snapshot therefore needs only a pointer to the shared storage and a length.
-//! The entries are stored in chunks, each four times as large as the previous chunk. Growing the list moves no entry, and an empty list
-//! allocates no chunk.
+//! An entry never changes once it is written. A reader's snapshot therefore needs only a pointer to
+//! the shared storage and a length. The entries are stored in chunks, each four times as large as
+//! the previous chunk. Growing the list moves no entry, and an empty list allocates no chunk.
 
 use std::sync::{Arc, OnceLock};
 
 const FIRST_CHUNK_LEN: usize = 16;
-/// The maximum number of chunks in a list. The first chunk holds 16 entries and each later one four times as many as the one before,
-/// so twelve chunks hold about 89 million entries.
+/// The maximum number of chunks in a list. The first chunk holds 16 entries and each later one four
+/// times as many as the one before, so twelve chunks hold about 89 million entries.
 const CHUNKS_MAX: usize = 12;
 
-/// The storage that an `AppendOnlyList` shares with its snapshots. Only the list writes to it. The storage does not record how many
-/// entries it holds: the list and each snapshot keep their own length.
+/// The storage that an `AppendOnlyList` shares with its snapshots. Only the list writes to it. The
+/// storage does not record how many entries it holds: the list and each snapshot keep their own
+/// length.
 #[derive(Debug)]
 struct ChunkedStorage<E> {
     chunks: [OnceLock<Box<[OnceLock<E>]>>; CHUNKS_MAX],
@@ -30,7 +31,8 @@ impl<E: Copy> ChunkedStorage<E> {
         self.chunks.get(chunk)?.get()?.get(at)?.get().copied()
     }
 
-    /// Stores `entry` at `index`. Returns false if `index` is beyond the capacity, or if an entry is already stored there.
+    /// Stores `entry` at `index`. Returns false if `index` is beyond the capacity, or if an entry
+    /// is already stored there.
     fn put(&self, index: usize, entry: E) -> bool {
         let Some((chunk, at, size)) = locate_entry(index) else {
             return false;
@@ -43,7 +45,8 @@ impl<E: Copy> ChunkedStorage<E> {
     }
 }
 
-/// Returns the number of the chunk that holds entry `index`, the entry's index within that chunk, and the chunk's size.
+/// Returns the number of the chunk that holds entry `index`, the entry's index within that chunk,
+/// and the chunk's size.
 fn locate_entry(index: usize) -> Option<(usize, usize, usize)> {
     let mut size = FIRST_CHUNK_LEN;
     let mut at = index;
@@ -102,7 +105,8 @@ impl<E: Copy> AppendOnlyList<E> {
         self.get(self.len.checked_sub(1)?)
     }
 
-    /// Keeps the first `len` entries. They are copied to new storage, so that existing snapshots are not affected.
+    /// Keeps the first `len` entries. They are copied to new storage, so that existing snapshots
+    /// are not affected.
     pub(super) fn truncate(&mut self, len: usize) {
         if len >= self.len {
             return;

@@ -1,7 +1,9 @@
-//! The offset index. For a given offset, it gives the byte position in the segment file at which a search should start.
+//! The offset index. For a given offset, it gives the byte position in the segment file at which a
+//! search should start.
 //!
-//! An entry holds the *last* offset of a batch and the position of that batch's first byte. To find a target offset, take the last entry
-//! whose offset is at most the target, and scan the segment forward from that entry's position.
+//! An entry holds the *last* offset of a batch and the position of that batch's first byte. To find
+//! a target offset, take the last entry whose offset is at most the target, and scan the segment
+//! forward from that entry's position.
 
 use super::active::ActiveIndex;
 use super::bytes::IndexBytes;
@@ -11,7 +13,8 @@ use super::{IndexError, partition_point, relative_offset};
 use crate::cursor::Cursor;
 use crate::ids::Offset;
 
-/// An entry of the offset index. `offset` is absolute here. The index file stores offsets relative to the segment's base offset.
+/// An entry of the offset index. `offset` is absolute here. The index file stores offsets relative
+/// to the segment's base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetEntry {
     /// The last offset of the batch.
@@ -62,7 +65,8 @@ impl ActiveOffsetIndex {
     /// Appends an entry.
     ///
     /// # Errors
-    /// [`IndexError::Full`], [`IndexError::OutOfRange`] or [`IndexError::NotRising`]. After an error, the index is unchanged.
+    /// [`IndexError::Full`], [`IndexError::OutOfRange`] or [`IndexError::NotRising`]. After an
+    /// error, the index is unchanged.
     pub fn append(&mut self, entry: OffsetEntry) -> Result<(), IndexError> {
         if self.is_full() {
             return Err(self.index_full_error());
@@ -77,20 +81,22 @@ impl ActiveOffsetIndex {
 }
 
 impl OffsetIndexSnapshot {
-    /// The last entry whose offset is at most `target`. If there is none, the search must begin at the start of the segment.
+    /// The last entry whose offset is at most `target`. If there is none, the search must begin at
+    /// the start of the segment.
     pub fn floor(&self, target: Offset) -> Option<OffsetEntry> {
         last_entry_at_or_below(self.len(), |i| self.get(i), target)
     }
 }
 
 impl OffsetIndexBytes<'_> {
-    /// The last entry whose offset is at most `target`. If there is none, the search must begin at the start of the segment.
+    /// The last entry whose offset is at most `target`. If there is none, the search must begin at
+    /// the start of the segment.
     pub fn floor(&self, target: Offset) -> Option<OffsetEntry> {
         last_entry_at_or_below(self.len(), |i| self.get(i), target)
     }
 
-    /// The first entry whose position is at least `after.position + size`, if any. A read of `size` bytes from `after.position` ends at or
-    /// before the returned entry's position.
+    /// The first entry whose position is at least `after.position + size`, if any. A read of `size`
+    /// bytes from `after.position` ends at or before the returned entry's position.
     pub fn upper_bound(&self, after: OffsetEntry, size: u32) -> Option<OffsetEntry> {
         let end = after.position.checked_add(size)?;
         let is_before = |i| self.get(i).is_some_and(|entry| entry.position < end);

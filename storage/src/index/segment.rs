@@ -1,7 +1,9 @@
-//! Maintains the offset index and the time index of one segment, both on append and during recovery.
+//! Maintains the offset index and the time index of one segment, both on append and during
+//! recovery.
 //!
-//! The caller passes each batch to [`SegmentIndex::observe`] in order. The entries that it adds depend only on the batches and the
-//! `IndexLimits`, so recovery can rebuild the indexes from the segment.
+//! The caller passes each batch to [`SegmentIndex::observe`] in order. The entries that it adds
+//! depend only on the batches and the `IndexLimits`, so recovery can rebuild the indexes from the
+//! segment.
 
 use super::offset::{ActiveOffsetIndex, OffsetEntry};
 use super::time::{ActiveTimeIndex, TimeEntry};
@@ -15,7 +17,8 @@ use crate::time::WallMillis;
 pub struct IndexLimits {
     /// `segment.index.bytes`: the maximum size of each index file, in bytes.
     pub size_max: usize,
-    /// `index.interval.bytes`: an index entry is added each time the segment has grown by more than this many bytes.
+    /// `index.interval.bytes`: an index entry is added each time the segment has grown by more than
+    /// this many bytes.
     pub interval: u64,
 }
 
@@ -46,10 +49,12 @@ pub struct SegmentIndex {
     times: ActiveTimeIndex,
     bytes_since_entry: u64,
     max_timestamp: Option<TimestampOffset>,
-    /// The expected base offset of the next batch, used to detect offset gaps. `None` just after loading or truncating.
+    /// The expected base offset of the next batch, used to detect offset gaps. `None` just after
+    /// loading or truncating.
     next_offset: Option<Offset>,
-    /// The offset index entry of the previous batch, if that batch was not indexed. It is kept in case the next batch leaves a gap in
-    /// the offsets, because `observe` indexes the batches on both sides of a gap.
+    /// The offset index entry of the previous batch, if that batch was not indexed. It is kept in
+    /// case the next batch leaves a gap in the offsets, because `observe` indexes the batches on
+    /// both sides of a gap.
     unindexed: Option<OffsetEntry>,
 }
 
@@ -70,8 +75,9 @@ impl SegmentIndex {
 
     /// Loads the indexes of a segment that was closed cleanly.
     ///
-    /// The index files do not cover the last batches of the segment. To restore the complete state, call [`Self::observe_tail`] for each
-    /// batch from the position of the last offset index entry to the end of the segment.
+    /// The index files do not cover the last batches of the segment. To restore the complete state,
+    /// call [`Self::observe_tail`] for each batch from the position of the last offset index entry
+    /// to the end of the segment.
     ///
     /// # Errors
     /// An index file is invalid, and the caller must rebuild the indexes.
@@ -101,14 +107,15 @@ impl SegmentIndex {
         })
     }
 
-    /// Whether a batch that ends at `last_offset` fits this segment. Both indexes need a free slot, and the offset must be within
-    /// `i32::MAX` of the base offset.
+    /// Whether a batch that ends at `last_offset` fits this segment. Both indexes need a free slot,
+    /// and the offset must be within `i32::MAX` of the base offset.
     pub fn has_room_for(&self, last_offset: Offset) -> bool {
         let is_full = self.offsets.is_full() || self.times.is_full();
         !is_full && self.can_express(last_offset)
     }
 
-    /// Whether `last_offset` is in `base..=base + i32::MAX`, the range that an index entry can store. Does not check for free slots.
+    /// Whether `last_offset` is in `base..=base + i32::MAX`, the range that an index entry can
+    /// store. Does not check for free slots.
     pub fn can_express(&self, last_offset: Offset) -> bool {
         relative_offset(self.base, last_offset).is_ok()
     }
@@ -116,8 +123,9 @@ impl SegmentIndex {
     /// Updates the indexes for the next batch, which begins at `position` in the segment.
     ///
     /// # Errors
-    /// [`IndexError::Full`] or [`IndexError::OutOfRange`] if the caller did not roll the segment after [`Self::has_room_for`] returned
-    /// false. [`IndexError::NotRising`] if the batches are out of order.
+    /// [`IndexError::Full`] or [`IndexError::OutOfRange`] if the caller did not roll the segment
+    /// after [`Self::has_room_for`] returned false. [`IndexError::NotRising`] if the batches are
+    /// out of order.
     pub fn observe(&mut self, batch: &BatchHeader, position: u32) -> Result<(), IndexError> {
         let max_before = self.max_timestamp;
         self.update_max_timestamp(batch);
@@ -126,8 +134,9 @@ impl SegmentIndex {
             position,
         };
         let is_due = self.bytes_since_entry > self.interval;
-        // Index the batches on both sides of an offset gap, so that a reader can tell the gap from a corrupt base offset.
-        // Stop indexing gaps once the index is half full, to leave room for the entries that `interval` requires.
+        // Index the batches on both sides of an offset gap, so that a reader can tell the gap from
+        // a corrupt base offset. Stop indexing gaps once the index is half full, to leave room for
+        // the entries that `interval` requires.
         let is_gap = self
             .next_offset
             .is_some_and(|next| next < batch.base_offset())
@@ -148,9 +157,11 @@ impl SegmentIndex {
         Ok(())
     }
 
-    /// Removes the entries at and above `offset`, which must be the base offset of a batch. Existing snapshots are not affected.
+    /// Removes the entries at and above `offset`, which must be the base offset of a batch.
+    /// Existing snapshots are not affected.
     ///
-    /// Afterwards, call [`Self::observe_tail`] for each remaining batch, starting at the position of the last offset index entry.
+    /// Afterwards, call [`Self::observe_tail`] for each remaining batch, starting at the position
+    /// of the last offset index entry.
     pub fn truncate_to(&mut self, offset: Offset) {
         self.offsets.truncate_to(offset);
         self.times.truncate_to(offset);
@@ -159,19 +170,22 @@ impl SegmentIndex {
         (self.next_offset, self.unindexed) = (None, None);
     }
 
-    /// Updates the highest timestamp and the next offset for `batch`, as `observe` does, but adds no index entries.
+    /// Updates the highest timestamp and the next offset for `batch`, as `observe` does, but adds
+    /// no index entries.
     ///
-    /// After [`Self::from_bytes`] or [`Self::truncate_to`], call this for each batch from the last offset index entry onward. If the offset
-    /// index is empty, start at the first batch.
+    /// After [`Self::from_bytes`] or [`Self::truncate_to`], call this for each batch from the last
+    /// offset index entry onward. If the offset index is empty, start at the first batch.
     pub fn observe_tail(&mut self, batch: &BatchHeader) {
         self.update_max_timestamp(batch);
         self.advance_past_batch(batch);
     }
 
-    /// Adds the segment's highest timestamp to the time index, if it is not there yet. Call it when the segment is rolled or closed.
+    /// Adds the segment's highest timestamp to the time index, if it is not there yet. Call it when
+    /// the segment is rolled or closed.
     ///
     /// # Errors
-    /// [`IndexError::Full`] if the time index has no free slot. Also fails if the new entry is out of order or out of range.
+    /// [`IndexError::Full`] if the time index has no free slot. Also fails if the new entry is out
+    /// of order or out of range.
     pub fn close(&mut self) -> Result<(), IndexError> {
         match self.max_timestamp {
             Some(TimestampOffset { timestamp, offset }) => {
@@ -181,8 +195,9 @@ impl SegmentIndex {
         }
     }
 
-    /// The highest timestamp in the segment, together with the last offset of the earliest batch that contains this timestamp.
-    /// Batches without records are ignored. `None` if no record has a timestamp.
+    /// The highest timestamp in the segment, together with the last offset of the earliest batch
+    /// that contains this timestamp. Batches without records are ignored. `None` if no record has a
+    /// timestamp.
     pub const fn max_timestamp(&self) -> Option<TimestampOffset> {
         self.max_timestamp
     }
@@ -197,8 +212,9 @@ impl SegmentIndex {
         &self.times
     }
 
-    /// Adds `entry` to the offset index, and `max`, the highest timestamp so far, to the time index. The two must be added together. After
-    /// a truncation, only the batches from the last offset entry on are scanned for the highest timestamp, so the time index must already
+    /// Adds `entry` to the offset index, and `max`, the highest timestamp so far, to the time
+    /// index. The two must be added together. After a truncation, only the batches from the last
+    /// offset entry on are scanned for the highest timestamp, so the time index must already
     /// account for all earlier batches.
     fn add_entries(
         &mut self,
@@ -213,7 +229,8 @@ impl SegmentIndex {
     }
 
     fn update_max_timestamp(&mut self, batch: &BatchHeader) {
-        // Ignore the empty batches that compaction leaves, because a timestamp lookup would find no record in them.
+        // Ignore the empty batches that compaction leaves, because a timestamp lookup would find no
+        // record in them.
         if batch.record_count() == 0 {
             return;
         }

@@ -13,7 +13,8 @@ fn offset(raw: u32) -> Offset {
     Offset::from(raw)
 }
 
-/// Builds consecutive batches from (last offset delta, value size, timestamp) tuples. Returns each batch's header and byte position.
+/// Builds consecutive batches from (last offset delta, value size, timestamp) tuples. Returns each
+/// batch's header and byte position.
 fn build_batch_headers(batches: &[(i32, usize, i64)]) -> Vec<(crate::batch::BatchHeader, u32)> {
     let mut next = offset(BASE_OFFSET);
     let mut position = 0;
@@ -143,7 +144,8 @@ fn the_last_time_index_slot_is_reserved_for_the_final_entry() {
 }
 
 proptest! {
-    /// Invariant S8: a scan from the position that the index returns finds the same batch as a scan from the start of the segment.
+    /// Invariant S8: a scan from the position that the index returns finds the same batch as a scan
+    /// from the start of the segment.
     #[test]
     fn a_lookup_returns_a_position_at_or_before_the_target_batch(
         batches in vec((0..5_i32, 0..300_usize, -1..60_i64), 1..60),
@@ -202,7 +204,8 @@ proptest! {
         prop_assert_eq!(taken.encode_from(0), &times[..time_file.size_below(cut)]);
     }
 
-    /// An index that is closed cleanly and reopened gets the same offset entries as an index that stayed open.
+    /// An index that is closed cleanly and reopened gets the same offset entries as an index that
+    /// stayed open.
     #[test]
     fn a_reopened_index_matches_one_that_stayed_open(
         batches in vec((0..5_i32, 0..300_usize, -1..60_i64), 2..60),

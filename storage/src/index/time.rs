@@ -1,7 +1,7 @@
 //! The time index. For a given timestamp, it gives the offset at which a search should start.
 //!
-//! An entry holds an offset and the segment's highest timestamp up to that offset. The last slot of the index is reserved for the final
-//! entry, which is added when the segment is rolled or closed.
+//! An entry holds an offset and the segment's highest timestamp up to that offset. The last slot of
+//! the index is reserved for the final entry, which is added when the segment is rolled or closed.
 
 use super::active::ActiveIndex;
 use super::bytes::IndexBytes;
@@ -12,7 +12,8 @@ use crate::cursor::Cursor;
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// An entry of the time index. `offset` is absolute here. The index file stores offsets relative to the segment's base offset.
+/// An entry of the time index. `offset` is absolute here. The index file stores offsets relative to
+/// the segment's base offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeEntry {
     /// The highest timestamp in the segment up to `offset`.
@@ -62,9 +63,11 @@ impl ActiveTimeIndex {
     /// Appends an entry, unless the last entry already has the same or a higher timestamp.
     ///
     /// # Errors
-    /// - [`IndexError::Full`] if at most one slot is free. The last slot is reserved for the entry that closes the segment.
+    /// - [`IndexError::Full`] if at most one slot is free. The last slot is reserved for the entry
+    ///   that closes the segment.
     /// - [`IndexError::OutOfRange`] if the offset does not fit the segment.
-    /// - [`IndexError::NotRising`] if the entry has a higher timestamp but a lower offset than the last entry.
+    /// - [`IndexError::NotRising`] if the entry has a higher timestamp but a lower offset than the
+    ///   last entry.
     pub fn append(&mut self, entry: TimeEntry) -> Result<(), IndexError> {
         if self.is_full() {
             return Err(self.index_full_error());
@@ -72,10 +75,12 @@ impl ActiveTimeIndex {
         self.append_last(entry)
     }
 
-    /// Like [`Self::append`], but may also use the index's last slot. Call it when the segment is rolled or closed.
+    /// Like [`Self::append`], but may also use the index's last slot. Call it when the segment is
+    /// rolled or closed.
     ///
     /// # Errors
-    /// The errors of [`Self::append`], except that `Full` is returned only if no slot at all is free.
+    /// The errors of [`Self::append`], except that `Full` is returned only if no slot at all is
+    /// free.
     pub fn append_last(&mut self, entry: TimeEntry) -> Result<(), IndexError> {
         let is_later = self
             .last()
@@ -87,22 +92,25 @@ impl ActiveTimeIndex {
         }
     }
 
-    /// Whether at most one slot is free, so that the segment must be rolled. The last slot is reserved for the entry added at the roll.
+    /// Whether at most one slot is free, so that the segment must be rolled. The last slot is
+    /// reserved for the entry added at the roll.
     pub const fn is_full(&self) -> bool {
         self.remaining_capacity() <= 1
     }
 }
 
 impl TimeIndexSnapshot {
-    /// The last entry whose timestamp is below `target`. All records up to the entry's offset are older than `target`, so a search may
-    /// start there. If there is no such entry, the search must begin at the start of the segment.
+    /// The last entry whose timestamp is below `target`. All records up to the entry's offset are
+    /// older than `target`, so a search may start there. If there is no such entry, the search must
+    /// begin at the start of the segment.
     pub fn last_before(&self, target: WallMillis) -> Option<TimeEntry> {
         last_entry_older_than(self.len(), |i| self.get(i), target)
     }
 }
 
 impl TimeIndexBytes<'_> {
-    /// The last entry whose timestamp is below `target`. If there is none, the search must begin at the start of the segment.
+    /// The last entry whose timestamp is below `target`. If there is none, the search must begin at
+    /// the start of the segment.
     pub fn last_before(&self, target: WallMillis) -> Option<TimeEntry> {
         last_entry_older_than(self.len(), |i| self.get(i), target)
     }

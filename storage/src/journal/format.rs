@@ -1,6 +1,8 @@
-//! The file format of the partition journal. A header is followed by records, each made of a length, a checksum and an rkyv archive.
+//! The file format of the partition journal. A header is followed by records, each made of a
+//! length, a checksum and an rkyv archive.
 //!
-//! - Decoding stops at the first invalid record. Corrupt input cannot cause a panic or an oversized allocation.
+//! - Decoding stops at the first invalid record. Corrupt input cannot cause a panic or an oversized
+//!   allocation.
 //! - An archive is validated before it is read.
 
 use std::io;
@@ -16,15 +18,16 @@ pub(super) const FORMAT_WITHOUT_WRITE_AHEAD: FileFormat = FileFormat {
     magic: *b"ottlaPJ\n",
     version: 1,
 };
-/// Version 2 has the same records as version 1. The higher number makes older releases refuse the directory, because they would ignore
-/// its write-ahead log.
+/// Version 2 has the same records as version 1. The higher number makes older releases refuse the
+/// directory, because they would ignore its write-ahead log.
 pub(super) const FORMAT_WITH_WRITE_AHEAD: FileFormat = FileFormat {
     version: 2,
     ..FORMAT_WITHOUT_WRITE_AHEAD
 };
 pub(crate) const HEADER_BYTES: usize = 16;
 const RECORD_PREFIX_BYTES: usize = 8;
-/// The size limit of a record's payload. Valid payloads are far smaller: their only variable part is a topic name of at most 249 bytes.
+/// The size limit of a record's payload. Valid payloads are far smaller: their only variable part
+/// is a topic name of at most 249 bytes.
 const PAYLOAD_BYTES_MAX: usize = 4096;
 pub(super) const RECORD_BYTES_MAX: usize = RECORD_PREFIX_BYTES + PAYLOAD_BYTES_MAX;
 
@@ -85,7 +88,8 @@ pub fn decode_header(bytes: &[u8]) -> Result<&[u8], DecodeError> {
     FORMAT_WITH_WRITE_AHEAD.decode_header(bytes)
 }
 
-/// The magic bytes and format version in a journal's file header. Write-ahead log files use this layout too, with other magic bytes.
+/// The magic bytes and format version in a journal's file header. Write-ahead log files use this
+/// layout too, with other magic bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileFormat {
     pub(crate) magic: [u8; 8],
@@ -102,7 +106,8 @@ impl FileFormat {
         bytes
     }
 
-    /// Checks that `bytes` starts with a header that has `self.magic` and a version from 1 to `self.version`. Returns the remaining bytes.
+    /// Checks that `bytes` starts with a header that has `self.magic` and a version from 1 to
+    /// `self.version`. Returns the remaining bytes.
     pub(crate) fn decode_header(self, bytes: &[u8]) -> Result<&[u8], DecodeError> {
         let version = u32_at(bytes, 8).ok_or(DecodeError::NotAJournal)?;
         let claimed = Self { version, ..self };
@@ -194,7 +199,8 @@ impl Entry {
     }
 }
 
-/// Computes a record's checksum. The checksum also covers the length field, so that a damaged length is detected.
+/// Computes a record's checksum. The checksum also covers the length field, so that a damaged
+/// length is detected.
 fn record_crc(length: u32, payload: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&length.to_le_bytes());

@@ -20,15 +20,16 @@ pub(crate) struct ReplayedJournal {
     pub(crate) logs: BTreeMap<LogKey, LogState>,
     /// The byte position in the file at which the last intact record ends.
     pub(crate) end: u64,
-    /// The logs whose state may be out of date, because the journal is damaged somewhere after its last intact record for that log.
-    /// `None` if the journal is undamaged. An incomplete last write after a crash does not count as damage.
+    /// The logs whose state may be out of date, because the journal is damaged somewhere after its
+    /// last intact record for that log. `None` if the journal is undamaged. An incomplete last
+    /// write after a crash does not count as damage.
     pub(crate) outdated: Option<BTreeSet<LogKey>>,
 }
 
 /// Reads every intact record of the journal.
 ///
-/// `stop` is the clean shutdown marker, if there is one. A clean shutdown leaves no incomplete write, so with a marker, missing or invalid
-/// bytes at the end of the journal count as damage.
+/// `stop` is the clean shutdown marker, if there is one. A clean shutdown leaves no incomplete
+/// write, so with a marker, missing or invalid bytes at the end of the journal count as damage.
 pub(crate) fn replay(
     file: &dyn File,
     path: &Path,
@@ -55,7 +56,8 @@ pub(crate) fn replay(
     let mut position = replayed.end;
     loop {
         let count = file.read_at(&mut bytes, position).map_err(io)?;
-        // A record that starts in the last `RECORD_BYTES_MAX` bytes of a full chunk may be cut off. Leave such records to the next read.
+        // A record that starts in the last `RECORD_BYTES_MAX` bytes of a full chunk may be cut off.
+        // Leave such records to the next read.
         let limit = if count < READ_CHUNK_BYTES {
             count
         } else {

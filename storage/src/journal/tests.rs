@@ -1,4 +1,5 @@
-//! Unit tests of the partition journal. Crash tests, which truncate the journal at every byte and then open the logs, are in `tests/logs`.
+//! Unit tests of the partition journal. Crash tests, which truncate the journal at every byte and
+//! then open the logs, are in `tests/logs`.
 
 use std::path::Path;
 
@@ -8,7 +9,8 @@ use uuid::Uuid;
 use super::*;
 use crate::fs::{StdFs, read_all};
 
-/// A sample journal in format version 1 (docs/formats/partition-journal.md). Changing these bytes requires a new format version.
+/// A sample journal in format version 1 (docs/formats/partition-journal.md). Changing these bytes
+/// requires a new format version.
 const GOLDEN_JOURNAL_V1: &[u8] = include_bytes!("../../tests/golden/partition-journal.v1");
 
 fn log_key(partition: u32) -> LogKey {
@@ -35,7 +37,8 @@ fn log_state(log_end: u32, is_dirty: bool) -> LogState {
 fn golden_entries() -> Vec<Entry> {
     vec![
         Entry::Put(log_key(0), log_state(100, true)),
-        // A topic name of more than eight bytes, which rkyv stores out of line. The short name above is stored inline.
+        // A topic name of more than eight bytes, which rkyv stores out of line. The short name
+        // above is stored inline.
         Entry::Put(
             log_key(1),
             LogState {
@@ -98,9 +101,9 @@ fn a_record_counts_as_synced_only_after_a_sync() {
     assert!(journal.is_synced(first) && !journal.is_synced(second));
 }
 
-/// Regression: a process recorded a log's removal in the journal, and was killed before it synced the journal. The next process created
-/// the log again. A power failure then undid the removal, so the journal showed the old log's end offset, and the new log seemed to
-/// have lost records.
+/// Regression: a process recorded a log's removal in the journal, and was killed before it synced
+/// the journal. The next process created the log again. A power failure then undid the removal, so
+/// the journal showed the old log's end offset, and the new log seemed to have lost records.
 #[test]
 fn records_of_a_killed_process_count_as_unsynced() {
     let dir = tempfile::tempdir().unwrap();
@@ -221,7 +224,8 @@ fn any_entry() -> impl Strategy<Value = Entry> {
 }
 
 proptest! {
-    /// Invariant S6: if the journal is truncated or a byte is corrupted, decoding returns a prefix of the original records.
+    /// Invariant S6: if the journal is truncated or a byte is corrupted, decoding returns a prefix
+    /// of the original records.
     #[test]
     fn a_damaged_journal_decodes_to_a_prefix_of_its_records(
         entries in prop::collection::vec(any_entry(), 1..12),

@@ -1,12 +1,14 @@
-//! Reads and writes a log's `.txnindex` files, which list its aborted transactions. The functions here block on the disk, so the threads
-//! that serve requests must not call them.
+//! Reads and writes a log's `.txnindex` files, which list its aborted transactions. The functions
+//! here block on the disk, so the threads that serve requests must not call them.
 //!
-//! - These files must be durable before a producer snapshot is written. The snapshot does not include aborted transactions, and recovery
-//!   normally replays only the log after the snapshot.
-//! - Invariant S8: a log with aborted transactions is marked by an empty flag file, [`FLAG_FILE_NAME`]. In such a log, even a segment
-//!   without aborts gets a `.txnindex` file, so that recovery can detect a lost one.
+//! - These files must be durable before a producer snapshot is written. The snapshot does not
+//!   include aborted transactions, and recovery normally replays only the log after the snapshot.
+//! - Invariant S8: a log with aborted transactions is marked by an empty flag file,
+//!   [`FLAG_FILE_NAME`]. In such a log, even a segment without aborts gets a `.txnindex` file, so
+//!   that recovery can detect a lost one.
 //! - The flag file is listed in the `checksums` file, so that recovery can detect its loss too.
-//! - Recovery replays the whole log if a `.txnindex` file is lost or damaged, or if the flag file is lost.
+//! - Recovery replays the whole log if a `.txnindex` file is lost or damaged, or if the flag file
+//!   is lost.
 
 use std::io;
 
@@ -21,12 +23,14 @@ use crate::view::LogView;
 
 /// An empty file whose presence shows that the log has aborted transactions.
 pub(crate) const FLAG_FILE_NAME: &str = "has-aborted-transactions";
-/// The size limit for reading a transaction index. It equals the maximum segment size. An index cannot be larger than that, because each
-/// entry is smaller than the abort marker that it describes.
+/// The size limit for reading a transaction index. It equals the maximum segment size. An index
+/// cannot be larger than that, because each entry is smaller than the abort marker that it
+/// describes.
 const FILE_BYTES_MAX: u64 = 1 << 31;
 
-/// Where the last call of [`save_indexes_incrementally`] stopped, so that the next call can continue there. `end` was the log end
-/// offset, and `generation` was the number of times that the log had been truncated.
+/// Where the last call of [`save_indexes_incrementally`] stopped, so that the next call can
+/// continue there. `end` was the log end offset, and `generation` was the number of times that the
+/// log had been truncated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IndexSaveProgress {
     generation: u64,
@@ -40,7 +44,8 @@ fn has_flag_file(home: &SegmentDir) -> io::Result<bool> {
     }
 }
 
-/// Reads the transaction index of the segment at `base`. Returns `None` if the file is missing or does not match its checksum.
+/// Reads the transaction index of the segment at `base`. Returns `None` if the file is missing or
+/// does not match its checksum.
 pub(crate) fn read_index(home: &SegmentDir, base: Offset) -> io::Result<Option<Vec<u8>>> {
     match home
         .checksums
@@ -53,8 +58,9 @@ pub(crate) fn read_index(home: &SegmentDir, base: Offset) -> io::Result<Option<V
     }
 }
 
-/// Merges the transaction indexes of the segments that held `offsets` into one encoded index. Does not read the segments' `.log`
-/// files, so it works even if they are lost. Returns `None` if a needed index is missing or damaged.
+/// Merges the transaction indexes of the segments that held `offsets` into one encoded index. Does
+/// not read the segments' `.log` files, so it works even if they are lost. Returns `None` if a
+/// needed index is missing or damaged.
 pub(crate) fn merge_indexes(
     home: &SegmentDir,
     offsets: std::ops::Range<Offset>,
@@ -87,8 +93,8 @@ pub(crate) fn merge_indexes(
     Ok(Some(AbortedTransaction::encode_all(all.into_iter())))
 }
 
-/// The base and end offset of each segment, starting with the segment that contains the offset `from`. Clips the ranges at `end`, and
-/// skips empty ranges.
+/// The base and end offset of each segment, starting with the segment that contains the offset
+/// `from`. Clips the ranges at `end`, and skips empty ranges.
 fn segment_offset_ranges(
     view: &LogView,
     from: Offset,
@@ -114,9 +120,10 @@ pub(crate) fn save(home: &SegmentDir, view: &LogView) -> Result<(), Fault> {
     save_indexes_from_offset(home, view, Offset::ZERO)
 }
 
-/// Saves the segments' transaction indexes like [`save`], but skips the indexes that an earlier call has saved completely.
-/// If the log was truncated since that call, nothing is skipped.
-/// Compaction needs no special handling, because the cleaner writes a new index for each segment that it rewrites.
+/// Saves the segments' transaction indexes like [`save`], but skips the indexes that an earlier
+/// call has saved completely. If the log was truncated since that call, nothing is skipped.
+/// Compaction needs no special handling, because the cleaner writes a new index for each segment
+/// that it rewrites.
 pub(super) fn save_indexes_incrementally(home: &SegmentDir, view: &LogView) -> Result<(), Fault> {
     let saved = home.aborted_saved.lock().take();
     let from = match saved.filter(|saved| saved.generation == view.generation) {
@@ -168,8 +175,8 @@ fn save_indexes_from_offset(home: &SegmentDir, view: &LogView, from: Offset) -> 
         .map_err(Fault::from_sync_dir_error)
 }
 
-/// Writes the transaction index of a newly compacted segment, if the log has aborted transactions. The index is empty, because compaction
-/// removes aborted records.
+/// Writes the transaction index of a newly compacted segment, if the log has aborted transactions.
+/// The index is empty, because compaction removes aborted records.
 pub(crate) fn save_empty_index_if_needed(home: &SegmentDir, base: Offset) -> Result<(), Fault> {
     if has_flag_file(home).map_err(Fault::from_io_error)? {
         replace_small_file(home, base, FileKind::TransactionIndex, &[])?;

@@ -1,9 +1,11 @@
-//! Appends batches on a leader. The caller collects them in an `AppendGroup`, which goes through three steps:
+//! Appends batches on a leader. The caller collects them in an `AppendGroup`, which goes through
+//! three steps:
 //!
-//! - `prepare` checks one batch, and changes neither the log's records nor its producers. It stages the new producer state in the group,
-//!   so that later batches are checked against that state.
-//! - `write` writes the whole group with one vectored write. If the write fails, the file is truncated to its old size and the caller must
-//!   discard the group. Readers cannot see the batches yet.
+//! - `prepare` checks one batch, and changes neither the log's records nor its producers. It stages
+//!   the new producer state in the group, so that later batches are checked against that state.
+//! - `write` writes the whole group with one vectored write. If the write fails, the file is
+//!   truncated to its old size and the caller must discard the group. Readers cannot see the
+//!   batches yet.
 //! - `commit` publishes the written batches. It cannot fail.
 
 use std::io::{self, IoSlice};
@@ -24,14 +26,15 @@ use crate::time::WallMillis;
 use crate::validate::{Arrival, Policy, ValidateError, Validated, validate};
 use crate::view::{SegmentCopy, Tail};
 
-/// The size limit of an `AppendGroup`, so that one partition's write does not delay other partitions for long.
-/// A single batch may exceed the limit.
+/// The size limit of an `AppendGroup`, so that one partition's write does not delay other
+/// partitions for long. A single batch may exceed the limit.
 const APPEND_GROUP_BYTES_MAX: u64 = 1 << 20;
 
 /// One batch that a leader is to append.
 #[derive(Debug)]
 pub struct LeaderAppend<'a> {
-    /// Exactly one batch, in the buffer that it arrived in. The log may modify the header in place, for example to set the base offset.
+    /// Exactly one batch, in the buffer that it arrived in. The log may modify the header in place,
+    /// for example to set the base offset.
     pub batch: &'a mut [u8],
     /// The topic's validation rules. They do not apply to a coordinator's own batches.
     pub policy: &'a Policy,
@@ -45,7 +48,8 @@ pub struct LeaderAppend<'a> {
     pub txn: TxnContext,
 }
 
-/// The outcome of preparing a batch. The caller must commit the `AppendGroup` before it responds to the producer.
+/// The outcome of preparing a batch. The caller must commit the `AppendGroup` before it responds to
+/// the producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prepared {
     /// The batch was added to the `AppendGroup`, the set of batches that will be written together.
@@ -55,27 +59,31 @@ pub enum Prepared {
         /// The append time, if the topic uses `LogAppendTime`.
         log_append_time: Option<WallMillis>,
     },
-    /// The batch is a producer's retry. The original is already in the log, or is waiting in the same `AppendGroup` to be written.
+    /// The batch is a producer's retry. The original is already in the log, or is waiting in the
+    /// same `AppendGroup` to be written.
     Duplicate {
         /// The offsets and timestamp that the batch got when the producer first sent it.
         at: AppendedBatch,
     },
 }
 
-/// Why `PartitionLog::prepare` did not add a batch to an `AppendGroup`. The log's records, the producer state and the batches that are
-/// already in the group are unchanged.
+/// Why `PartitionLog::prepare` did not add a batch to an `AppendGroup`. The log's records, the
+/// producer state and the batches that are already in the group are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum PrepareError {
-    /// The batch does not fit into the append group. Write and commit the group, then prepare the batch again in a new group.
+    /// The batch does not fit into the append group. Write and commit the group, then prepare the
+    /// batch again in a new group.
     #[error("the group of batches for one write is full")]
     GroupFull,
-    /// The I/O thread is still changing the log's files after a truncation. Retry after `LogEvent::FilesReady`.
+    /// The I/O thread is still changing the log's files after a truncation. Retry after
+    /// `LogEvent::FilesReady`.
     #[error("a truncation is under way")]
     Truncating,
     /// The disk is full: appends are possible again after `DirectoryEvent::SpaceBack`.
     #[error("no space left on the disk")]
     DiskFull,
-    /// The batch needs a new segment, but too many of the log's jobs wait for the I/O thread. Retry the batch after `LogEvent::CaughtUp`.
+    /// The batch needs a new segment, but too many of the log's jobs wait for the I/O thread. Retry
+    /// the batch after `LogEvent::CaughtUp`.
     #[error("the data directory has too many pending disk operations")]
     Backlogged,
     /// The directory is offline until a restart.
@@ -112,7 +120,8 @@ pub enum PrepareError {
     /// A coordinator's batch failed its integrity check.
     #[error(transparent)]
     Check(#[from] CheckError),
-    /// The batch conflicts with its producer's state, for example because its epoch or sequence number is wrong.
+    /// The batch conflicts with its producer's state, for example because its epoch or sequence
+    /// number is wrong.
     #[error(transparent)]
     Producer(#[from] ProducerError),
 }
@@ -123,7 +132,8 @@ pub enum WriteError {
     /// The disk is full: appends are possible again after `DirectoryEvent::SpaceBack`.
     #[error("no space left on the disk")]
     DiskFull,
-    /// File descriptors or memory ran out, or the log's subdirectory is missing and must be repaired. Retry later.
+    /// File descriptors or memory ran out, or the log's subdirectory is missing and must be
+    /// repaired. Retry later.
     #[error("out of file descriptors or memory")]
     OutOfResources,
     /// The file system failed; the directory is offline.
@@ -205,8 +215,8 @@ impl PartitionLog {
         }
     }
 
-    /// Checks one batch. Unless it is a duplicate, assigns its offsets and adds it to the group. If the group is empty, this may first roll
-    /// the log.
+    /// Checks one batch. Unless it is a duplicate, assigns its offsets and adds it to the group. If
+    /// the group is empty, this may first roll the log.
     ///
     /// # Errors
     /// [`PrepareError`]. Its variants say whether and when the caller can retry.
@@ -265,8 +275,9 @@ impl PartitionLog {
             .ok_or(PrepareError::OffsetsExhausted)?;
         if group.entries.is_empty() && self.is_roll_due(incoming, 0, now) {
             if self.is_backlogged() {
-                // The batch will be retried and validated again. The first validation may have overwritten its timestamp fields with
-                // values that a client may not send, so restore the client's values.
+                // The batch will be retried and validated again. The first validation may have
+                // overwritten its timestamp fields with values that a client may not send, so
+                // restore the client's values.
                 let kind = claimed.attributes().timestamp_type();
                 BatchMut::parse(batch)?.set_timestamps(kind, claimed.max_timestamp());
                 return Err(PrepareError::Backlogged);
@@ -295,8 +306,8 @@ impl PartitionLog {
         })
     }
 
-    /// Checks that the log accepts appends. Coordinators may append even after the disk has filled up, because the data directory reserves
-    /// space for that case.
+    /// Checks that the log accepts appends. Coordinators may append even after the disk has filled
+    /// up, because the data directory reserves space for that case.
     pub(super) fn check_writable(&mut self, origin: AppendOrigin) -> Result<(), PrepareError> {
         if let Some(failure) = self.shared.directory.failure() {
             return Err(PrepareError::Offline(failure));
@@ -323,10 +334,12 @@ impl PartitionLog {
         }
     }
 
-    /// Refuses a batch that is larger than a segment, or that cannot be written together with the batches already in `group`.
+    /// Refuses a batch that is larger than a segment, or that cannot be written together with the
+    /// batches already in `group`.
     ///
-    /// This check runs before validation, which modifies the batch's buffer. The header `claimed` may therefore hold wrong values. At
-    /// worst, they defer the batch to the next group, where it is validated.
+    /// This check runs before validation, which modifies the batch's buffer. The header `claimed`
+    /// may therefore hold wrong values. At worst, they defer the batch to the next group, where it
+    /// is validated.
     fn check_batch_fits(
         &self,
         group: &AppendGroup<'_>,
@@ -345,8 +358,9 @@ impl PartitionLog {
         if group.entries.is_empty() {
             return Ok(());
         }
-        // The batches of a group are written together, and must fit the size limits together. If the topic sets a compression type, a
-        // batch's size after recompression is not known yet, so the batch must start a new group.
+        // The batches of a group are written together, and must fit the size limits together. If
+        // the topic sets a compression type, a batch's size after recompression is not known yet,
+        // so the batch must start a new group.
         let incoming = IncomingBatch::of(claimed, group.next_offset);
         let is_full = policy.compression.is_some()
             || group.bytes + size > APPEND_GROUP_BYTES_MAX
@@ -361,7 +375,8 @@ impl PartitionLog {
     /// Puts the group's bytes into the page cache at the log end. An empty group needs no write.
     ///
     /// # Errors
-    /// [`WriteError`]. Nothing was appended, and the caller must discard the group. After a temporary error, retry with a new group.
+    /// [`WriteError`]. Nothing was appended, and the caller must discard the group. After a
+    /// temporary error, retry with a new group.
     pub fn write(&mut self, group: &AppendGroup<'_>) -> Result<(), WriteError> {
         match group.entries.as_slice() {
             [] => Ok(()),
@@ -376,8 +391,8 @@ impl PartitionLog {
         }
     }
 
-    /// Writes at the end of the active segment. A failed write is undone by truncating the file. If that fails too, sets
-    /// `WriterPhase::Failed`.
+    /// Writes at the end of the active segment. A failed write is undone by truncating the file. If
+    /// that fails too, sets `WriterPhase::Failed`.
     pub(super) fn write_to_active_segment(
         &mut self,
         slices: &mut [IoSlice<'_>],
@@ -398,19 +413,22 @@ impl PartitionLog {
         let result = self.prepare_write(&segment).and_then(|file| {
             let written = write_slices_at(&*file, slices, position);
             if written.is_err() && file.set_len(position).is_err() {
-                // Part of the failed write may remain in the file, where it could be mistaken for a later append. So stop appending.
+                // Part of the failed write may remain in the file, where it could be mistaken for a
+                // later append. So stop appending.
                 self.phase = WriterPhase::Failed;
             }
             segment.mark_unsynced();
             written
         });
         result.map_err(|source| {
-            // Publish the view even though the write failed. The log counts each write when it begins, and treats it as in progress until
-            // a view has the same count. Until then, the log cannot be marked clean in the partition journal.
+            // Publish the view even though the write failed. The log counts each write when it
+            // begins, and treats it as in progress until a view has the same count. Until then, the
+            // log cannot be marked clean in the partition journal.
             self.publish_view();
             if source.kind() == io::ErrorKind::NotFound {
-                // Another process has probably deleted the log's directory. Flag the segment for repair, which either recreates the
-                // directory or finds that the whole disk is gone.
+                // Another process has probably deleted the log's directory. Flag the segment for
+                // repair, which either recreates the directory or finds that the whole disk is
+                // gone.
                 segment.report_suspected_damage(&source);
                 return WriteError::OutOfResources;
             }
@@ -466,7 +484,8 @@ impl PartitionLog {
         self.producers.set_arrival_time_range(group.received);
         let headers = || group.entries.iter().map(|entry| &entry.header);
         if headers().any(|header| header.attributes().is_control()) {
-            // The group has a transaction marker. Apply the batches in order, because a marker affects only the batches before it.
+            // The group has a transaction marker. Apply the batches in order, because a marker
+            // affects only the batches before it.
             let batches = group
                 .entries
                 .iter()
@@ -480,12 +499,13 @@ impl PartitionLog {
         self.publish_appended_batches(first_offset, bytes)
     }
 
-    /// Updates the index, the leader epochs and the log end for a batch that was just written to the active segment.
+    /// Updates the index, the leader epochs and the log end for a batch that was just written to
+    /// the active segment.
     pub(super) fn record_written_batch(&mut self, header: &BatchHeader) {
         let position = u32::try_from(self.active.size).unwrap_or(u32::MAX);
         if let Err(error) = self.active.index.observe(header, position) {
-            // This error is a bug, because the log should have rolled first. The append continues: the index is only a cache
-            // (invariant S8).
+            // This error is a bug, because the log should have rolled first. The append continues:
+            // the index is only a cache (invariant S8).
             tracing::error!(log = %self.shared.key, %error, "could not update the index of the \
                 active segment; no records are affected, but please report this as a bug");
         }
@@ -549,7 +569,8 @@ fn write_slices_at(
     Ok(())
 }
 
-/// Sets the base offset and leader epoch in the batch's header. If validation produced a `rewritten` copy, uses it instead of `batch`.
+/// Sets the base offset and leader epoch in the batch's header. If validation produced a
+/// `rewritten` copy, uses it instead of `batch`.
 fn stamp_offset_and_epoch(
     batch: &mut [u8],
     rewritten: Option<Vec<u8>>,

@@ -1,5 +1,5 @@
-//! Manages `.aside` files, which preserve data that was removed from a log, such as a damaged segment.
-//! They are normally deleted after one day.
+//! Manages `.aside` files, which preserve data that was removed from a log, such as a damaged
+//! segment. They are normally deleted after one day.
 //!
 //! The broker never reads these files. They let an operator inspect or rescue the data.
 
@@ -17,7 +17,8 @@ use crate::time::WallMillis;
 pub(crate) const SUFFIX: &str = "aside";
 const FILE_RETENTION: Duration = Duration::from_hours(24);
 const COPY_CHUNK_BYTES: usize = 1 << 20;
-/// `copy_range_and_sync` syncs each time it has copied this many bytes. A single sync of a whole segment could be mistaken for a hung disk.
+/// `copy_range_and_sync` syncs each time it has copied this many bytes. A single sync of a whole
+/// segment could be mistaken for a hung disk.
 const SYNC_INTERVAL_BYTES: u64 = 16 << 20;
 
 pub(crate) fn file_name(base: Offset, now: WallMillis) -> String {
@@ -32,7 +33,8 @@ fn file_path(home: &SegmentDir, base: Offset, now: WallMillis) -> PathBuf {
     home.dir.join(file_name(base, now))
 }
 
-/// Renames a segment's log file to an `.aside` name, if the file exists. The caller syncs the directory.
+/// Renames a segment's log file to an `.aside` name, if the file exists. The caller syncs the
+/// directory.
 pub(crate) fn rename_segment(
     home: &SegmentDir,
     base: Offset,
@@ -44,8 +46,8 @@ pub(crate) fn rename_segment(
     ignore_missing(renamed).map_err(Fault::from_io_error)
 }
 
-/// Copies `file` from byte `position` to its end into an `.aside` file, from which an operator can rescue the records.
-/// `base` is the offset at which the copied records start.
+/// Copies `file` from byte `position` to its end into an `.aside` file, from which an operator can
+/// rescue the records. `base` is the offset at which the copied records start.
 pub(crate) fn copy_segment_tail(
     home: &SegmentDir,
     file: &dyn File,
@@ -64,7 +66,8 @@ pub(crate) fn copy_segment_tail(
     Ok(())
 }
 
-/// Copies a byte range from one file to another, replacing the destination's contents. Syncs the destination.
+/// Copies a byte range from one file to another, replacing the destination's contents. Syncs the
+/// destination.
 pub(crate) fn copy_range_and_sync(
     from: &dyn File,
     bytes: std::ops::Range<u64>,
@@ -90,7 +93,8 @@ pub(crate) fn copy_range_and_sync(
     to.sync().map_err(Fault::Sync)
 }
 
-/// Schedules the deletion of the `.aside` files in `names`. Each file is deleted one day after the timestamp in its name.
+/// Schedules the deletion of the `.aside` files in `names`. Each file is deleted one day after the
+/// timestamp in its name.
 pub(crate) fn schedule_deletion(directory: &Directory, home: &Arc<SegmentDir>, names: Vec<String>) {
     for name in names {
         let Some(since) = name

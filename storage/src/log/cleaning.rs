@@ -1,10 +1,13 @@
-//! The log writer's part in compaction. The writer approves each round (pass) of the cleaner. The cleaner writes a compacted copy of some
-//! segments, and the writer replaces those segments with the copy.
+//! The log writer's part in compaction. The writer approves each round (pass) of the cleaner. The
+//! cleaner writes a compacted copy of some segments, and the writer replaces those segments with
+//! the copy.
 //!
-//! - The writer refuses the copy if the original segments are no longer consecutive segments of the log.
-//! - It also refuses the copy if the log was truncated during the round. The truncation may have removed the newer records that allowed the
-//!   cleaner to drop older records.
-//! - Invariant S5: bytes that a reader may be using never change. The cleaner removes obsolete records, and the rest keep their offsets.
+//! - The writer refuses the copy if the original segments are no longer consecutive segments of the
+//!   log.
+//! - It also refuses the copy if the log was truncated during the round. The truncation may have
+//!   removed the newer records that allowed the cleaner to drop older records.
+//! - Invariant S5: bytes that a reader may be using never change. The cleaner removes obsolete
+//!   records, and the rest keep their offsets.
 
 use std::sync::Arc;
 
@@ -19,8 +22,9 @@ use crate::segment::Segment;
 use crate::time::WallMillis;
 
 impl PartitionLog {
-    /// Answers the cleaner's request to begin a compaction pass, or to replace segments with their compacted copy. Returns true if segments
-    /// were replaced. Call this after [`LogEvent::CleanerWaits`](crate::LogEvent).
+    /// Answers the cleaner's request to begin a compaction pass, or to replace segments with their
+    /// compacted copy. Returns true if segments were replaced. Call this after
+    /// [`LogEvent::CleanerWaits`](crate::LogEvent).
     pub fn serve_cleaner(&mut self) -> bool {
         match self.shared.mailbox.take_request() {
             Some(MailboxState::RoundRequested) => {
@@ -41,8 +45,8 @@ impl PartitionLog {
         }
     }
 
-    /// Makes the cleaner keep all tombstones and markers until [`allow_deletes_below`](crate::compact::CompactedLog::allow_deletes_below)
-    /// is called.
+    /// Makes the cleaner keep all tombstones and markers until
+    /// [`allow_deletes_below`](crate::compact::CompactedLog::allow_deletes_below) is called.
     pub fn hold_deletes(&self) {
         self.shared
             .mailbox
@@ -50,15 +54,16 @@ impl PartitionLog {
     }
 
     fn take_compaction_snapshot(&mut self) -> Option<Box<CompactionSnapshot>> {
-        // Do not compact a log that has lost records to damage (a hole). Without the lost records and transaction markers, the cleaner
-        // cannot tell which records to keep.
+        // Do not compact a log that has lost records to damage (a hole). Without the lost records
+        // and transaction markers, the cleaner cannot tell which records to keep.
         if !self.is_ready()
             || !self.config.compaction.is_enabled
             || self.view().holes().next().is_some()
         {
             return None;
         }
-        // While compaction was disabled, a roll may have postponed its producer snapshot. Have that snapshot written now.
+        // While compaction was disabled, a roll may have postponed its producer snapshot. Have that
+        // snapshot written now.
         self.post_postponed_snapshot(self.bounds.log_start);
         Some(Box::new(CompactionSnapshot {
             view: self.shared.view.load_full(),
@@ -67,8 +72,8 @@ impl PartitionLog {
         }))
     }
 
-    /// Replaces the original segments with their compacted copy in memory, and queues the job that swaps the files. Returns false if the
-    /// copy is refused.
+    /// Replaces the original segments with their compacted copy in memory, and queues the job that
+    /// swaps the files. Returns false if the copy is refused.
     fn swap_in_cleaned_copy(&mut self, cleaned: CleanedSegment) -> bool {
         let Some(at) = self
             .first_replaced_segment_index(&cleaned)
@@ -85,7 +90,8 @@ impl PartitionLog {
             index,
             ..
         } = cleaned;
-        // The cleaned copy's indexes will replace the index files, so readers of the original segments must stop using those files now.
+        // The cleaned copy's indexes will replace the index files, so readers of the original
+        // segments must stop using those files now.
         for original in &originals {
             original.stop_using_index_files();
         }
@@ -112,7 +118,8 @@ impl PartitionLog {
         true
     }
 
-    /// The index of the first segment that the cleaned copy replaces. Returns `None` if the log has changed so that the copy is outdated.
+    /// The index of the first segment that the cleaned copy replaces. Returns `None` if the log has
+    /// changed so that the copy is outdated.
     fn first_replaced_segment_index(&self, cleaned: &CleanedSegment) -> Option<usize> {
         if cleaned.generation != self.bounds.generation {
             return None;
@@ -129,16 +136,17 @@ impl PartitionLog {
         (are_same && next.base() == cleaned.end).then_some(at)
     }
 
-    /// Rolls the active segment once `compaction_roll_deadline` has passed, unless the log has too many pending I/O jobs. The cleaner skips
-    /// the active segment, so without this roll the last records of an idle log would not be compacted in time.
+    /// Rolls the active segment once `compaction_roll_deadline` has passed, unless the log has too
+    /// many pending I/O jobs. The cleaner skips the active segment, so without this roll the last
+    /// records of an idle log would not be compacted in time.
     pub(super) fn roll_if_compaction_overdue(&mut self, now: WallMillis) {
         if self.compaction_roll_deadline().is_some_and(|due| due < now) && !self.is_backlogged() {
             self.roll(now);
         }
     }
 
-    /// The time at which the active segment's age reaches `max.compaction.lag.ms`. Returns `None` if the segment is empty, the log is not
-    /// compacted or the setting is unlimited.
+    /// The time at which the active segment's age reaches `max.compaction.lag.ms`. Returns `None`
+    /// if the segment is empty, the log is not compacted or the setting is unlimited.
     pub(super) fn compaction_roll_deadline(&self) -> Option<WallMillis> {
         let compaction = &self.config.compaction;
         let lag_max = compaction
@@ -149,15 +157,17 @@ impl PartitionLog {
             created,
             ..
         } = self.active;
-        // Measure the age from the first timestamp or the segment's creation, whichever is later. Otherwise old client timestamps would
-        // cause a roll at every check. Ignore a timestamp far in the future, which would postpone the roll indefinitely.
+        // Measure the age from the first timestamp or the segment's creation, whichever is later.
+        // Otherwise old client timestamps would cause a roll at every check. Ignore a timestamp far
+        // in the future, which would postpone the roll indefinitely.
         let latest = self.shared.directory.clock.wall().saturating_add(lag_max);
         let first_timestamp = first_timestamp.filter(|first| *first <= latest);
         Some(first_timestamp.max(created)?.saturating_add(lag_max))
     }
 
-    /// Resets the cleaner's state after the log was truncated to `end`. New records from `end` on must not be mistaken for compacted ones.
-    /// Also, if a batch made compaction fail, the truncation may have removed it, so the cleaner may try again.
+    /// Resets the cleaner's state after the log was truncated to `end`. New records from `end` on
+    /// must not be mistaken for compacted ones. Also, if a batch made compaction fail, the
+    /// truncation may have removed it, so the cleaner may try again.
     pub(super) fn reset_cleaner_after_truncation(&self, end: Offset) {
         self.shared.mailbox.set_uncleanable_offset(None);
         self.shared
@@ -174,7 +184,8 @@ impl PartitionLog {
             .cap_offset_at(self.shared.key, end);
     }
 
-    /// Whether the files of a cleaned segment are being swapped in. Retention and truncation must not remove files meanwhile.
+    /// Whether the files of a cleaned segment are being swapped in. Retention and truncation must
+    /// not remove files meanwhile.
     pub(super) fn is_swapping_segments(&self) -> bool {
         self.shared.mailbox.is_writer_handling_request()
     }

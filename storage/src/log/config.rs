@@ -1,4 +1,5 @@
-//! The settings of a log. Most of them come from the topic's configuration, and have the same names and defaults as in Kafka.
+//! The settings of a log. Most of them come from the topic's configuration, and have the same names
+//! and defaults as in Kafka.
 
 use std::time::Duration;
 
@@ -22,12 +23,14 @@ pub struct LogConfig {
 /// The settings that decide when a segment is rolled, and how it is indexed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentConfig {
-    /// `segment.bytes`: the size limit of a segment. A follower still accepts a larger batch, and gives it a segment of its own.
+    /// `segment.bytes`: the size limit of a segment. A follower still accepts a larger batch, and
+    /// gives it a segment of its own.
     pub bytes: u32,
-    /// `segment.ms`: the age at which a segment is rolled. The age is measured from the timestamp of the segment's first batch to the
-    /// timestamp of the batch being appended.
+    /// `segment.ms`: the age at which a segment is rolled. The age is measured from the timestamp
+    /// of the segment's first batch to the timestamp of the batch being appended.
     pub age: Duration,
-    /// A random duration of at most `segment.jitter.ms`. It is subtracted from `age`, so that logs do not all roll at once.
+    /// A random duration of at most `segment.jitter.ms`. It is subtracted from `age`, so that logs
+    /// do not all roll at once.
     pub jitter: Duration,
     /// `segment.index.bytes`: the maximum size of the offset index, and of the time index.
     pub index_bytes: u32,
@@ -50,9 +53,11 @@ impl Default for SegmentConfig {
 /// The settings that decide when old segments are deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetentionConfig {
-    /// Whether `cleanup.policy` includes `delete`. If not, only segments below the log start are deleted.
+    /// Whether `cleanup.policy` includes `delete`. If not, only segments below the log start are
+    /// deleted.
     pub is_enabled: bool,
-    /// `retention.bytes`: the log size above which old segments are deleted. `None` means no limit (-1 in Kafka).
+    /// `retention.bytes`: the log size above which old segments are deleted. `None` means no limit
+    /// (-1 in Kafka).
     pub bytes: Option<u64>,
     /// `retention.ms`: the age at which segments are deleted. `None` means no limit (-1 in Kafka).
     pub age: Option<Duration>,
@@ -76,11 +81,13 @@ impl Default for RetentionConfig {
 pub struct CompactionConfig {
     /// Whether `cleanup.policy` includes `compact`.
     pub is_enabled: bool,
-    /// `min.cleanable.dirty.ratio`, in parts per million: the cleaner runs when the uncompacted fraction of the log exceeds this ratio.
+    /// `min.cleanable.dirty.ratio`, in parts per million: the cleaner runs when the uncompacted
+    /// fraction of the log exceeds this ratio.
     pub dirty_ppm_min: u32,
     /// `min.compaction.lag.ms`: records younger than this are not compacted.
     pub lag_min: Duration,
-    /// `max.compaction.lag.ms`: an uncompacted record of this age starts the cleaner regardless of the dirty ratio. `None` means no limit.
+    /// `max.compaction.lag.ms`: an uncompacted record of this age starts the cleaner regardless of
+    /// the dirty ratio. `None` means no limit.
     pub lag_max: Option<Duration>,
     /// `delete.retention.ms`: how long a tombstone is kept after the cleaner first processes it.
     pub delete_retention: Duration,
@@ -104,15 +111,18 @@ impl Default for CompactionConfig {
 /// When appended bytes go to stable storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FlushConfig {
-    /// `flush.messages`: a flush is requested once this many records have been appended since the last request.
+    /// `flush.messages`: a flush is requested once this many records have been appended since the
+    /// last request.
     pub messages: u64,
     /// `flush.ms`: a flush is requested at most this long after a write.
     pub age: Option<Duration>,
     /// `flush.on.ack`: a flush is requested after every append.
     pub on_ack: bool,
-    /// `log.flush.dirty.bytes`: a flush is requested once this many bytes have been appended since the last request.
+    /// `log.flush.dirty.bytes`: a flush is requested once this many bytes have been appended since
+    /// the last request.
     pub dirty_bytes: u64,
-    /// `log.flush.dirty.ms`: a flush is requested at most this long after a write, even if `flush.ms` is longer or unset.
+    /// `log.flush.dirty.ms`: a flush is requested at most this long after a write, even if
+    /// `flush.ms` is longer or unset.
     pub dirty_age: Duration,
 }
 
@@ -131,7 +141,8 @@ impl Default for FlushConfig {
 /// The settings of a log's producer state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerConfig {
-    /// `producer.id.expiration.ms`: a producer without an open transaction is forgotten when it has been idle for this long.
+    /// `producer.id.expiration.ms`: a producer without an open transaction is forgotten when it has
+    /// been idle for this long.
     pub expiry: Duration,
 }
 

@@ -1,8 +1,10 @@
-//! Blocking file operations of a log: removing segments, rebuilding the producer state, and closing the log.
+//! Blocking file operations of a log: removing segments, rebuilding the producer state, and closing
+//! the log.
 //!
-//! - It is not an error if a file to be removed is missing. A crash or an earlier attempt may have removed it.
-//! - As in Kafka, the files of a removed segment are first renamed to `.deleted`, and are deleted after a delay.
-//!   The delay gives operators and slow readers time to use the files.
+//! - It is not an error if a file to be removed is missing. A crash or an earlier attempt may have
+//!   removed it.
+//! - As in Kafka, the files of a removed segment are first renamed to `.deleted`, and are deleted
+//!   after a delay. The delay gives operators and slow readers time to use the files.
 
 use std::collections::VecDeque;
 use std::io;
@@ -27,22 +29,25 @@ use crate::write_ahead;
 /// The suffix of a file that is to be removed.
 pub(crate) const DELETED_SUFFIX: &str = "deleted";
 
-/// A log of up to this size can be opened quickly without index files or a producer snapshot (see `is_small_log`). Reading this many
-/// bytes usually takes less time than one sync.
+/// A log of up to this size can be opened quickly without index files or a producer snapshot (see
+/// `is_small_log`). Reading this many bytes usually takes less time than one sync.
 const SMALL_LOG_BYTES_MAX: u64 = 64 << 10;
 
-/// The minimum time for which a log remembers a producer that it loaded from a snapshot or segment. The time runs from the file's last
-/// write, and is capped at `producer.id.expiration.ms`.
+/// The minimum time for which a log remembers a producer that it loaded from a snapshot or segment.
+/// The time runs from the file's last write, and is capped at `producer.id.expiration.ms`.
 ///
-/// Without this minimum, a producer whose batches carry old timestamps would expire at once. An hour is enough for a client to retry,
-/// and short enough that repeated restarts do not keep idle producer ids alive.
+/// Without this minimum, a producer whose batches carry old timestamps would expire at once. An
+/// hour is enough for a client to retry, and short enough that repeated restarts do not keep idle
+/// producer ids alive.
 const PRODUCER_RETRY_WINDOW: Duration = Duration::from_hours(1);
-/// When producer state is rebuilt from the log, only the producers of this many most recent batches are granted `PRODUCER_RETRY_WINDOW`.
-/// The window is measured from the segment's last write, and older batches may have arrived days before that write.
+/// When producer state is rebuilt from the log, only the producers of this many most recent batches
+/// are granted `PRODUCER_RETRY_WINDOW`. The window is measured from the segment's last write, and
+/// older batches may have arrived days before that write.
 const RETRY_WINDOW_BATCHES_MAX: usize = 10_000;
 
-/// Whether a log is small enough to open quickly without index files or a producer snapshot.
-/// A log that starts above offset 0 does not qualify, because it needs a snapshot to remember the producers of its deleted records.
+/// Whether a log is small enough to open quickly without index files or a producer snapshot. A log
+/// that starts above offset 0 does not qualify, because it needs a snapshot to remember the
+/// producers of its deleted records.
 pub(crate) fn is_small_log(log_start: Offset, segment_count: usize, active_size: u64) -> bool {
     log_start == Offset::ZERO && segment_count == 1 && active_size <= SMALL_LOG_BYTES_MAX
 }
@@ -66,8 +71,9 @@ impl RemovedSegment {
         self.base
     }
 
-    /// Keeps the `.log` file open if a reader still holds a `FileRange` of it (invariant S5), unless too many files are open.
-    /// The caller must not rename or replace the file until this call has succeeded.
+    /// Keeps the `.log` file open if a reader still holds a `FileRange` of it (invariant S5),
+    /// unless too many files are open. The caller must not rename or replace the file until this
+    /// call has succeeded.
     pub(crate) fn keep_file_open_for_readers(&self) -> Result<(), Fault> {
         let file = self.file.upgrade();
         file.map_or(Ok(()), |file| file.prepare_for_unlink(PathState::Lost))
@@ -109,8 +115,9 @@ pub(crate) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// If a log has only one segment and its base offset is above 0, makes sure that the segment's `.log` file exists durably.
-/// The file matters even if it is empty: its name then tells recovery the log end offset, should the partition journal be lost.
+/// If a log has only one segment and its base offset is above 0, makes sure that the segment's
+/// `.log` file exists durably. The file matters even if it is empty: its name then tells recovery
+/// the log end offset, should the partition journal be lost.
 pub(crate) fn ensure_sole_segment_has_file(
     home: &SegmentDir,
     segment_count: usize,
@@ -140,7 +147,8 @@ pub(crate) fn rename_to_deleted(
         .map_err(Fault::from_sync_dir_error)
 }
 
-/// Deletes the `.deleted` files of the segments in `removed` after `delay`. Retries after a temporary error.
+/// Deletes the `.deleted` files of the segments in `removed` after `delay`. Retries after a
+/// temporary error.
 pub(crate) fn delete_segments_later(
     directory: &Arc<Directory>,
     home: &Arc<SegmentDir>,
@@ -201,14 +209,16 @@ pub(crate) fn remove_snapshots_above(home: &SegmentDir, end: Offset) -> Result<(
 pub(crate) struct RebuiltProducerState {
     pub(crate) producers: ProducerStates,
     pub(crate) transactions: Transactions,
-    /// The offset at which the replay started: the offset of the loaded producer snapshot, or the log start if no snapshot was usable.
+    /// The offset at which the replay started: the offset of the loaded producer snapshot, or the
+    /// log start if no snapshot was usable.
     pub(crate) replayed_from: Offset,
 }
 
-/// Writes the producer snapshot for the end of `view`. Writes nothing if the view's transaction state is incomplete.
+/// Writes the producer snapshot for the end of `view`. Writes nothing if the view's transaction
+/// state is incomplete.
 ///
-/// Saves the transaction indexes first, because a later replay starts at the snapshot and would not find the transactions that were
-/// aborted before it.
+/// Saves the transaction indexes first, because a later replay starts at the snapshot and would not
+/// find the transactions that were aborted before it.
 pub(crate) fn write_snapshot(
     home: &SegmentDir,
     view: &LogView,
@@ -221,7 +231,8 @@ pub(crate) fn write_snapshot(
     replace_small_file(home, view.log_end, FileKind::ProducerSnapshot, snapshot)
 }
 
-/// Rebuilds the producer state of `view` by loading the newest usable snapshot and replaying the batches after it.
+/// Rebuilds the producer state of `view` by loading the newest usable snapshot and replaying the
+/// batches after it.
 pub(crate) fn rebuild_producers(
     view: &LogView,
     home: &SegmentDir,
@@ -238,7 +249,8 @@ pub(crate) fn rebuild_producers(
     let snapshots = snapshot_offsets(home).map_err(fault)?;
     let mut used = None;
     for offset in snapshots.iter().copied().rev() {
-        // A snapshot exactly at the log start is usable. It preserves the producers that have no records left on the local disk.
+        // A snapshot exactly at the log start is usable. It preserves the producers that have no
+        // records left on the local disk.
         if offset < view.log_start || offset > view.log_end {
             continue;
         }
@@ -293,8 +305,9 @@ fn read_snapshot(
     ProducerStates::read_snapshot(source, stat.len, offset, received, now, expiry)
 }
 
-/// A producer expires `expiry` after it was last seen. For producers that are loaded from a file, the last-seen time comes from a batch
-/// timestamp, and this returns the range to clamp it to. `modified` is the file's modification time.
+/// A producer expires `expiry` after it was last seen. For producers that are loaded from a file,
+/// the last-seen time comes from a batch timestamp, and this returns the range to clamp it to.
+/// `modified` is the file's modification time.
 fn producer_last_seen_range(
     home: &SegmentDir,
     modified: WallMillis,
@@ -302,17 +315,18 @@ fn producer_last_seen_range(
 ) -> ArrivalTimeRange {
     ArrivalTimeRange {
         earliest: modified.saturating_sub(expiry.saturating_sub(PRODUCER_RETRY_WINDOW)),
-        // Take the later of the current time and the file's modification time. The clock may have been behind at either moment, and too
-        // early a time would make the producers expire early.
+        // Take the later of the current time and the file's modification time. The clock may have
+        // been behind at either moment, and too early a time would make the producers expire early.
         latest: home
             .wall_clock_now()
             .map_or(WallMillis::MAX, |now| now.max(modified)),
     }
 }
 
-/// Deletes obsolete producer snapshots, which were written when the log was closed on earlier occasions. Keeps the snapshot at offset
-/// `used`, from which the producer state has just been rebuilt. Also keeps the snapshots at segment base offsets, which are deleted
-/// together with their segments.
+/// Deletes obsolete producer snapshots, which were written when the log was closed on earlier
+/// occasions. Keeps the snapshot at offset `used`, from which the producer state has just been
+/// rebuilt. Also keeps the snapshots at segment base offsets, which are deleted together with their
+/// segments.
 fn remove_obsolete_snapshots(
     home: &SegmentDir,
     view: &LogView,
@@ -397,21 +411,25 @@ fn replay_batches(
 }
 
 impl PartitionLog {
-    /// Closes the log. As needed, this syncs it, writes the index and snapshot that speed up the next open, and marks it clean. Call this
-    /// only on the I/O thread or one of its helper threads.
+    /// Closes the log. As needed, this syncs it, writes the index and snapshot that speed up the
+    /// next open, and marks it clean. Call this only on the I/O thread or one of its helper
+    /// threads.
     pub(crate) fn close(mut self) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let result = write_ahead::remove_log_entries(&shared.directory, shared.key)
             .and_then(|()| shared.run_on_files(|| self.persist_before_close()));
-        // Stop the log's pending I/O jobs even if closing failed. They must not touch the files any more, because the log may be reopened.
+        // Stop the log's pending I/O jobs even if closing failed. They must not touch the files any
+        // more, because the log may be reopened.
         self.stop_background_io();
         result
     }
 
-    /// Drops a log that is being removed. Records that are already durable stay durable, but other writes may never be synced.
+    /// Drops a log that is being removed. Records that are already durable stay durable, but other
+    /// writes may never be synced.
     pub(crate) fn discard(self) {
-        // Sync the segments whose records are durable only in the write-ahead log. The records must stay durable, because the log's
-        // files may be kept as a stray partition, or a crash may interrupt the removal.
+        // Sync the segments whose records are durable only in the write-ahead log. The records must
+        // stay durable, because the log's files may be kept as a stray partition, or a crash may
+        // interrupt the removal.
         if let Err(fault) = write_ahead::remove_log_entries(&self.shared.directory, self.shared.key)
         {
             self.shared.directory.handle_fault(fault);
@@ -423,7 +441,8 @@ impl PartitionLog {
         self.stop_background_io();
     }
 
-    /// Stops all background work on the log's files, so that the data directory can reopen, rename or remove the files.
+    /// Stops all background work on the log's files, so that the data directory can reopen, rename
+    /// or remove the files.
     fn stop_background_io(self) {
         self.shared.close();
         for segment in self.segments.iter() {
@@ -442,15 +461,17 @@ impl PartitionLog {
         let directory = &shared.directory;
         let is_small = is_small_log(view.log_start, view.segments.len(), view.active.size);
         if is_small && is_ready && shared.pending_job_count() == 0 && directory.has_many_logs() {
-            // To save time when the data directory has many logs to close, only sync this log, and write neither its index nor its
-            // producer snapshot. A small log opens quickly even without these files.
+            // To save time when the data directory has many logs to close, only sync this log, and
+            // write neither its index nor its producer snapshot. A small log opens quickly even
+            // without these files.
             let state = directory.journal.state(shared.key);
             if state.is_none_or(|state| state.is_dirty) {
                 shared.sync(&view)?;
             }
         } else if !is_ready || shared.has_changed_since_open(&view) || !is_quick_to_open() {
             shared.sync(&view)?;
-            // Skip the snapshot and the indexes while a truncation or retry is pending, because the files may not match `view` yet.
+            // Skip the snapshot and the indexes while a truncation or retry is pending, because the
+            // files may not match `view` yet.
             if is_ready && !shared.has_job_awaiting_retry() {
                 self.write_snapshot_and_indexes(&view)?;
             }

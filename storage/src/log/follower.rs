@@ -1,7 +1,8 @@
-//! Appends fetched batches on a follower, keeping the offsets and leader epochs that the leader assigned.
+//! Appends fetched batches on a follower, keeping the offsets and leader epochs that the leader
+//! assigned.
 //!
-//! - A follower does not repeat the leader's validation. It refuses only a batch that would corrupt the log, such as one with a wrong CRC,
-//!   or with offsets or an epoch out of order.
+//! - A follower does not repeat the leader's validation. It refuses only a batch that would corrupt
+//!   the log, such as one with a wrong CRC, or with offsets or an epoch out of order.
 //! - The log can roll between any two batches, so the fetched records may be larger than a segment.
 //! - The batches before a refused one stay in the log, and the next fetch continues after them.
 
@@ -21,13 +22,15 @@ use crate::producer_state::{AppendOrigin, ArrivalTimeRange, ProducerStates};
 use crate::time::WallMillis;
 use crate::view::Tail;
 
-/// Batches are combined into one write up to this size. The limit keeps one partition from occupying a data-plane thread for long.
+/// Batches are combined into one write up to this size. The limit keeps one partition from
+/// occupying a data-plane thread for long.
 const COMBINED_WRITE_BYTES_MAX: usize = 1 << 20;
-/// A follower writes empty batches (fillers) to bridge an offset gap that is too wide for a segment's index. One filler spans at most
-/// this many offsets.
+/// A follower writes empty batches (fillers) to bridge an offset gap that is too wide for a
+/// segment's index. One filler spans at most this many offsets.
 const OFFSETS_PER_FILLER_BATCH_MAX: u64 = i32::MAX as u64 - 1;
-/// The widest offset gap that a follower fills with empty batches. A segment spans at most 2^31 offsets, so a gap of this size takes
-/// about 500 segments. A wider gap is not filled, because it may come from a damaged base offset, a field that the CRC does not cover.
+/// The widest offset gap that a follower fills with empty batches. A segment spans at most 2^31
+/// offsets, so a gap of this size takes about 500 segments. A wider gap is not filled, because it
+/// may come from a damaged base offset, a field that the CRC does not cover.
 const OFFSET_GAP_MAX: u64 = 1 << 40;
 
 /// The result of appending fetched records.
@@ -66,13 +69,14 @@ pub enum FollowerAppendError {
     /// The file system failed.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// This log is empty, and the first fetched batch begins below its end offset. The log therefore had to start a new segment at the
-    /// batch's base offset, and that failed.
+    /// This log is empty, and the first fetched batch begins below its end offset. The log
+    /// therefore had to start a new segment at the batch's base offset, and that failed.
     #[error(transparent)]
     Restart(#[from] TruncateError),
 }
 
-/// Consecutive fetched batches that have been checked, and are written to one segment with one call.
+/// Consecutive fetched batches that have been checked, and are written to one segment with one
+/// call.
 #[derive(Debug, Default)]
 struct ConsecutiveBatches {
     headers: Vec<BatchHeader>,
@@ -82,9 +86,10 @@ struct ConsecutiveBatches {
 impl PartitionLog {
     /// Appends whole batches as a leader sent them. A batch cut off at the end is ignored.
     ///
-    /// An empty log also accepts a first batch that starts below the log end. This happens when the leader's log start lies inside that
-    /// batch. The log then replaces its segment with one at the batch's base offset, and keeps its log start.
-    /// Until the new segment is ready, this method fails with [`PrepareError::Truncating`], and the follower must fetch the batch again.
+    /// An empty log also accepts a first batch that starts below the log end. This happens when the
+    /// leader's log start lies inside that batch. The log then replaces its segment with one at the
+    /// batch's base offset, and keeps its log start. Until the new segment is ready, this method
+    /// fails with [`PrepareError::Truncating`], and the follower must fetch the batch again.
     ///
     /// # Errors
     /// [`FollowerAppendError`]. The batches before the failure stay in the log.
@@ -96,8 +101,9 @@ impl PartitionLog {
         self.append_fetched(records, now, ArrivalTimeRange::at(now))
     }
 
-    /// Like [`Self::append_as_follower`], for batches that may have been written long ago. Producer expiry counts from each batch's
-    /// timestamp instead of from `now`. Otherwise a replica that copies old records would keep producers that expired long ago.
+    /// Like [`Self::append_as_follower`], for batches that may have been written long ago. Producer
+    /// expiry counts from each batch's timestamp instead of from `now`. Otherwise a replica that
+    /// copies old records would keep producers that expired long ago.
     ///
     /// # Errors
     /// [`FollowerAppendError`]. The batches before the failure stay in the log.
@@ -134,7 +140,8 @@ impl PartitionLog {
             let (run, fault) = self.collect_batches_for_one_write(rest, end, now);
             if run.headers.is_empty() {
                 match fault {
-                    // Roll if the next batch needs a new segment. An empty segment is not rolled, because its successor would be identical.
+                    // Roll if the next batch needs a new segment. An empty segment is not rolled,
+                    // because its successor would be identical.
                     None if self.active.size > 0 && self.first_batch_needs_roll(rest, now) => {
                         if self.is_backlogged() {
                             return Err(PrepareError::Backlogged.into());
@@ -164,8 +171,9 @@ impl PartitionLog {
         })
     }
 
-    /// Validates batches from the start of `records`, and collects as many as fit into one write to the active segment. At an invalid
-    /// batch, returns the batches before it together with the error.
+    /// Validates batches from the start of `records`, and collects as many as fit into one write to
+    /// the active segment. At an invalid batch, returns the batches before it together with the
+    /// error.
     fn collect_batches_for_one_write(
         &self,
         records: &[u8],
@@ -232,8 +240,9 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Builds an empty batch that fills all or part of the offset gap between the log end and `records`. A filler is needed when the gap
-    /// is too wide for one segment's index. Kafka's cleaner leaves such gaps between segments, but ottla's segments must be contiguous.
+    /// Builds an empty batch that fills all or part of the offset gap between the log end and
+    /// `records`. A filler is needed when the gap is too wide for one segment's index. Kafka's
+    /// cleaner leaves such gaps between segments, but ottla's segments must be contiguous.
     fn build_gap_filler_batch(&self, records: &[u8]) -> Option<[u8; HEADER_SIZE]> {
         let batch = BatchView::parse(records).ok()?;
         let end = self.bounds.log_end;
@@ -244,8 +253,9 @@ impl PartitionLog {
             .then(|| encode_offset_gap_filler(&offsets, batch.header().leader_epoch()))
     }
 
-    /// Adds the producers in `earlier` that this log does not know. Their last batches lie below this log's start, so replaying the log
-    /// would not find them. Another replica supplies `earlier` through [`ProducerStates::encode_below`].
+    /// Adds the producers in `earlier` that this log does not know. Their last batches lie below
+    /// this log's start, so replaying the log would not find them. Another replica supplies
+    /// `earlier` through [`ProducerStates::encode_below`].
     #[expect(clippy::needless_pass_by_value, reason = "the signature is public")]
     pub fn inherit_producers(&mut self, earlier: ProducerStates) {
         let now = self.shared.directory.clock.wall();
@@ -254,8 +264,9 @@ impl PartitionLog {
         self.producers.add_missing_producers_from(&earlier);
     }
 
-    /// Forgets the producer state of the batches that a mirror copied from its source cluster. A batch counts as copied if its producer id
-    /// is below `first_id` and its leader epoch is below `first_epoch`.
+    /// Forgets the producer state of the batches that a mirror copied from its source cluster. A
+    /// batch counts as copied if its producer id is below `first_id` and its leader epoch is below
+    /// `first_epoch`.
     pub fn forget_foreign_producers(&mut self, first_epoch: i32, first_id: i64) {
         let mut epochs = self.epochs.entries().iter();
         let own = epochs.find(|it| it.epoch.get() >= first_epoch);
@@ -263,10 +274,12 @@ impl PartitionLog {
             .forget_mirrored_batches(own.map_or(self.bounds.log_end, |it| it.start), first_id);
     }
 
-    /// Returns the lowest base offset that the next batch may have, which is normally the log end offset.
+    /// Returns the lowest base offset that the next batch may have, which is normally the log end
+    /// offset.
     ///
-    /// The exception is an empty log whose end offset lies inside the first batch of `records`. The batch can only be appended whole, so
-    /// this starts a segment at the batch's base offset, and returns that offset.
+    /// The exception is an empty log whose end offset lies inside the first batch of `records`. The
+    /// batch can only be appended whole, so this starts a segment at the batch's base offset, and
+    /// returns that offset.
     fn rebase_empty_log_if_batch_spans_end(
         &mut self,
         records: &[u8],

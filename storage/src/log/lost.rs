@@ -1,8 +1,9 @@
-//! Builds abort markers for a hole, which is a range of offsets lost to disk damage. The markers are written when an operator accepts
-//! the loss.
+//! Builds abort markers for a hole, which is a range of offsets lost to disk damage. The markers
+//! are written when an operator accepts the loss.
 //!
-//! A `read_committed` consumer skips a producer's records from the start of an aborted transaction until it reads the abort marker, so
-//! lost abort markers must be recreated. A transaction whose outcome was lost is aborted too, because its commit cannot be confirmed.
+//! A `read_committed` consumer skips a producer's records from the start of an aborted transaction
+//! until it reads the abort marker, so lost abort markers must be recreated. A transaction whose
+//! outcome was lost is aborted too, because its commit cannot be confirmed.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,7 +15,8 @@ use crate::producer_state::ProducerEntry;
 use crate::time::WallMillis;
 
 impl PartitionLog {
-    /// Encodes the abort markers to write into `hole`, a range of lost offsets that an operator has decided to skip.
+    /// Encodes the abort markers to write into `hole`, a range of lost offsets that an operator has
+    /// decided to skip.
     pub(crate) fn encode_abort_markers_for_hole(
         &self,
         hole: &Range<Offset>,

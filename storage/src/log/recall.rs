@@ -1,7 +1,8 @@
-//! Reloads a producer's recent batches from the log. Recognizing a retry needs the producer's last five batches, but a producer snapshot
-//! stores only the last one.
+//! Reloads a producer's recent batches from the log. Recognizing a retry needs the producer's last
+//! five batches, but a producer snapshot stores only the last one.
 //!
-//! The batches are reloaded on demand, when the producer's new batch would otherwise be refused as out of order.
+//! The batches are reloaded on demand, when the producer's new batch would otherwise be refused as
+//! out of order.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -16,12 +17,14 @@ use crate::segment::scan::ScanError;
 use crate::segment::visible::VisibleSegment;
 use crate::view::{LogView, ReadError};
 
-/// To recognize a retry, the log searches backwards for the producer's recent batches, through at most this many batch headers.
-/// A short search is enough, because batches that were in flight at the same time lie close together in the log.
+/// To recognize a retry, the log searches backwards for the producer's recent batches, through at
+/// most this many batch headers. A short search is enough, because batches that were in flight at
+/// the same time lie close together in the log.
 const SEARCHED_BATCH_HEADERS_MAX: usize = 10_000;
 
 impl PartitionLog {
-    /// Checks a batch's epoch and sequence, and detects a retry of any of the producer's last five batches.
+    /// Checks a batch's epoch and sequence, and detects a retry of any of the producer's last five
+    /// batches.
     pub(super) fn check_producer_epoch_and_sequence(
         &mut self,
         staged: &mut StagedProducers,
@@ -41,7 +44,8 @@ impl PartitionLog {
     }
 }
 
-/// Iterates over the batch headers in a range of offsets, newest first. The iteration stops at a read error.
+/// Iterates over the batch headers in a range of offsets, newest first. The iteration stops at a
+/// read error.
 struct ReverseBatchHeaderIter<'a> {
     view: &'a LogView,
     /// The offsets that have not been read yet.
@@ -59,8 +63,9 @@ impl<'a> ReverseBatchHeaderIter<'a> {
         }
     }
 
-    /// Reads the next group of headers, going backwards, into `pending`. The group starts at the nearest index entry below `offsets.end`
-    /// and ends at `offsets.end`. Then moves `offsets.end` back to the start of the group.
+    /// Reads the next group of headers, going backwards, into `pending`. The group starts at the
+    /// nearest index entry below `offsets.end` and ends at `offsets.end`. Then moves `offsets.end`
+    /// back to the start of the group.
     fn read_earlier_headers(&mut self) -> Result<(), ReadError> {
         let last = self.offsets.end.saturating_sub(1);
         let Some(segment) = self
@@ -100,8 +105,8 @@ impl Iterator for ReverseBatchHeaderIter<'_> {
     }
 }
 
-/// Returns the headers of the batches that lead up to offset `last`, starting at the nearest index entry at or before that offset.
-/// Keeps only the newest `SEARCHED_BATCH_HEADERS_MAX` headers.
+/// Returns the headers of the batches that lead up to offset `last`, starting at the nearest index
+/// entry at or before that offset. Keeps only the newest `SEARCHED_BATCH_HEADERS_MAX` headers.
 fn read_headers_up_to(
     segment: VisibleSegment<'_>,
     last: Offset,

@@ -11,7 +11,8 @@ use crate::segment::scan::ScanError;
 use crate::segment::write_index_files;
 
 impl PartitionLog {
-    /// Asks the I/O thread to rebuild the indexes that have failed a check. Call this after [`LogEvent::Damaged`](crate::LogEvent).
+    /// Asks the I/O thread to rebuild the indexes that have failed a check. Call this after
+    /// [`LogEvent::Damaged`](crate::LogEvent).
     pub fn rebuild_indexes(&self) {
         if self.segments.iter().any(|segment| segment.has_bad_index()) {
             self.shared.post_job(rebuild_bad_indexes);

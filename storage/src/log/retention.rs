@@ -1,10 +1,14 @@
-//! Retention for an open log: deletes the oldest segments when they are below the log start, too old, or over the size limit.
+//! Retention for an open log: deletes the oldest segments when they are below the log start, too
+//! old, or over the size limit.
 //!
-//! - Only whole segments are deleted, oldest first, and never past the high watermark. The active segment is deleted too once all of it has
-//!   expired. The log then continues in a new, empty segment at its end offset.
-//! - The new log start is published to readers and written to the partition journal before the files are removed. A crash in between
-//!   leaves files below the log start, which the next retention pass removes.
-//! - Each deletion is logged with its reason, so that an operator can find out why records are gone.
+//! - Only whole segments are deleted, oldest first, and never past the high watermark. The active
+//!   segment is deleted too once all of it has expired. The log then continues in a new, empty
+//!   segment at its end offset.
+//! - The new log start is published to readers and written to the partition journal before the
+//!   files are removed. A crash in between leaves files below the log start, which the next
+//!   retention pass removes.
+//! - Each deletion is logged with its reason, so that an operator can find out why records are
+//!   gone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +23,8 @@ use crate::segment::{Segment, SegmentDir};
 use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
 
-/// Limits how much of a batch is decompressed in the search for the oldest record that has not expired.
+/// Limits how much of a batch is decompressed in the search for the oldest record that has not
+/// expired.
 const DECOMPRESSED_BYTES_PER_BATCH_MAX: usize = 16 << 20;
 
 /// The amount of data that a retention pass removed.
@@ -48,9 +53,11 @@ impl DeletionReason {
 }
 
 impl PartitionLog {
-    /// Advances the log start to `to`, which must not exceed the high watermark. Returns false if the log start did not move.
+    /// Advances the log start to `to`, which must not exceed the high watermark. Returns false if
+    /// the log start did not move.
     ///
-    /// [`PartitionLog::apply_retention`] later deletes the segments that lie entirely below the new log start.
+    /// [`PartitionLog::apply_retention`] later deletes the segments that lie entirely below the new
+    /// log start.
     pub fn advance_log_start(&mut self, to: Offset) -> bool {
         let to = to.min(self.bounds.log_end);
         if to <= self.bounds.log_start {
@@ -72,8 +79,8 @@ impl PartitionLog {
         true
     }
 
-    /// Rolls the active segment if all of it lies below the log start, so that retention can delete it.
-    /// Does nothing if the log cannot roll now, for example during a truncation.
+    /// Rolls the active segment if all of it lies below the log start, so that retention can delete
+    /// it. Does nothing if the log cannot roll now, for example during a truncation.
     pub fn roll_if_passed(&mut self, now: WallMillis) {
         let is_passed = self.bounds.log_start == self.bounds.log_end && self.active.size > 0;
         if is_passed && self.is_ready() && !self.is_swapping_segments() && !self.is_backlogged() {
@@ -81,14 +88,15 @@ impl PartitionLog {
         }
     }
 
-    /// Removes the segments that are below the log start or have expired, and the oldest segments of a log that exceeds its size limit.
-    /// Only segments below `high_watermark` are removed.
+    /// Removes the segments that are below the log start or have expired, and the oldest segments
+    /// of a log that exceeds its size limit. Only segments below `high_watermark` are removed.
     pub fn apply_retention(&mut self, now: WallMillis, high_watermark: Offset) -> Removed {
         let config = Arc::clone(&self.config);
         let removed = self.remove_deletable_segments(&config.retention, now, high_watermark);
         let postdated = describe_segment_if_future_dated(&config.retention, &self.view(), 0, now);
-        // Roll the active segment if it has a timestamp far in the future, because `segment.ms` might never trigger a roll.
-        // Later records then go to a new segment, so they are not lost when the future-dated segment is deleted.
+        // Roll the active segment if it has a timestamp far in the future, because `segment.ms`
+        // might never trigger a roll. Later records then go to a new segment, so they are not lost
+        // when the future-dated segment is deleted.
         let is_active = postdated.is_some() && self.segments.len() == 1;
         if is_active && self.is_ready() && !self.is_swapping_segments() && !self.is_backlogged() {
             self.roll(now);
@@ -100,8 +108,8 @@ impl PartitionLog {
         removed
     }
 
-    /// Whether all records below `offset` are beyond the retention limit on size or on age. Segment boundaries are ignored: the result is
-    /// computed as if a segment began at `offset`.
+    /// Whether all records below `offset` are beyond the retention limit on size or on age. Segment
+    /// boundaries are ignored: the result is computed as if a segment began at `offset`.
     pub fn has_expired_below(&self, offset: Offset) -> bool {
         let limits = &self.config.retention;
         let view = self.view();
@@ -126,7 +134,8 @@ impl PartitionLog {
             && (limits.bytes.is_some_and(is_too_much) || limits.age.is_some_and(is_too_old))
     }
 
-    /// Removes only the segments that lie entirely below the log start. This ignores `retention.ms` and `retention.bytes`.
+    /// Removes only the segments that lie entirely below the log start. This ignores `retention.ms`
+    /// and `retention.bytes`.
     pub fn remove_passed(&mut self, now: WallMillis) -> Removed {
         self.roll_if_passed(now);
         self.shared
@@ -155,7 +164,8 @@ impl PartitionLog {
         let due = plan_segment_deletions(limits, &view, expiry, high_watermark);
         let count = due.len();
         let is_all = count == view.segments.len();
-        // Deleting all segments rolls the log. A log with too many pending I/O jobs must not roll, so it waits for the next pass.
+        // Deleting all segments rolls the log. A log with too many pending I/O jobs must not roll,
+        // so it waits for the next pass.
         if count == 0 || (is_all && self.is_backlogged()) {
             return Removed::default();
         }
@@ -166,8 +176,9 @@ impl PartitionLog {
         let kept = view.segments.iter().skip(count).cloned();
         self.segments = kept.chain(next).collect();
         let start = self.segments.first().map(|first| first.base());
-        // Forget the aborted transactions of the removed segments. That must not happen as soon as the log start offset passes them: while
-        // their segments exist, a crash may restore an earlier log start offset.
+        // Forget the aborted transactions of the removed segments. That must not happen as soon as
+        // the log start offset passes them: while their segments exist, a crash may restore an
+        // earlier log start offset.
         self.transactions
             .forget_aborted_in_range(Offset::ZERO, start.unwrap_or_default());
         #[expect(
@@ -185,10 +196,12 @@ impl PartitionLog {
         }
     }
 
-    /// The time at which [`PartitionLog::apply_retention`] will next have work, assuming that the log and its settings do not change.
+    /// The time at which [`PartitionLog::apply_retention`] will next have work, assuming that the
+    /// log and its settings do not change.
     ///
-    /// Returns `WallMillis::MAX` if there is no deadline. Returns `None` if the time is unknown, or if a segment is already due for
-    /// deletion, such as an expired segment above the high watermark.
+    /// Returns `WallMillis::MAX` if there is no deadline. Returns `None` if the time is unknown, or
+    /// if a segment is already due for deletion, such as an expired segment above the high
+    /// watermark.
     pub fn retention_due(&mut self, now: WallMillis) -> Option<WallMillis> {
         if !self.is_ready() || self.is_swapping_segments() {
             return None;
@@ -206,7 +219,8 @@ impl PartitionLog {
         is_done.then(|| first.unwrap_or(WallMillis::MAX))
     }
 
-    /// The earliest time at which [`PartitionLog::expire_producers`] may have work, assuming that the log and its settings do not change.
+    /// The earliest time at which [`PartitionLog::expire_producers`] may have work, assuming that
+    /// the log and its settings do not change.
     pub fn producer_expiry_due(&self) -> WallMillis {
         let idle_since = self
             .producers
@@ -226,7 +240,8 @@ impl PartitionLog {
     }
 }
 
-/// Finds the oldest segments that retention may delete, and returns the reason for each. An empty active segment is never included.
+/// Finds the oldest segments that retention may delete, and returns the reason for each. An empty
+/// active segment is never included.
 pub(crate) fn plan_segment_deletions(
     limits: &RetentionConfig,
     view: &LogView,
@@ -258,8 +273,8 @@ pub(crate) fn plan_segment_deletions(
     due
 }
 
-/// Logs that the oldest segments of `view` were deleted. `due` holds the reason for each deleted segment, in order. Segments with the
-/// same reason share one log line.
+/// Logs that the oldest segments of `view` were deleted. `due` holds the reason for each deleted
+/// segment, in order. Segments with the same reason share one log line.
 pub(crate) fn report_deleted_segments(home: &SegmentDir, view: &LogView, due: &[DeletionReason]) {
     for (reason, why) in DeletionReason::ALL_WITH_DESCRIPTIONS {
         let of_it = || (0..due.len()).filter(|at| due.get(*at) == Some(&reason));
@@ -280,7 +295,8 @@ pub(crate) fn report_deleted_segments(home: &SegmentDir, view: &LogView, due: &[
     }
 }
 
-/// Whether the segment at index `at` is older than `retention.ms`. Logs a warning and returns false if the age cannot be read.
+/// Whether the segment at index `at` is older than `retention.ms`. Logs a warning and returns false
+/// if the age cannot be read.
 fn is_expired(limits: &RetentionConfig, view: &LogView, at: usize, now: WallMillis) -> bool {
     match expires_at(limits, view, at) {
         Ok(due) => due.is_some_and(|due| now >= due),
@@ -295,7 +311,8 @@ fn is_expired(limits: &RetentionConfig, view: &LogView, at: usize, now: WallMill
     }
 }
 
-/// When the segment at index `at` expires by age. Returns `None` if the segment is empty or missing, or if no age limit applies.
+/// When the segment at index `at` expires by age. Returns `None` if the segment is empty or
+/// missing, or if no age limit applies.
 pub(crate) fn expires_at(
     limits: &RetentionConfig,
     view: &LogView,
@@ -323,7 +340,8 @@ pub(crate) fn expires_at(
     Ok(Some(just_kept.saturating_add(Duration::from_millis(1))))
 }
 
-/// Describes the segment at index `at` if a timestamp far in the future keeps it from expiring. Returns `None` otherwise.
+/// Describes the segment at index `at` if a timestamp far in the future keeps it from expiring.
+/// Returns `None` otherwise.
 pub(crate) fn describe_segment_if_future_dated(
     limits: &RetentionConfig,
     view: &LogView,
@@ -345,8 +363,8 @@ fn remove_segment_files(
     removed: Vec<RemovedSegment>,
     delay: Duration,
 ) {
-    // Returning early leaves the segment files on disk, which is safe. Their records lie below the log start, so retention removes the
-    // files after the log is next loaded.
+    // Returning early leaves the segment files on disk, which is safe. Their records lie below the
+    // log start, so retention removes the files after the log is next loaded.
     if directory.is_offline() || log.is_closed() {
         return;
     }
@@ -363,8 +381,8 @@ fn remove_segment_files(
     }
 }
 
-/// Makes the new log start durable, and then renames the files of the removed segments to `.deleted`.
-/// In the opposite order, a crash could restore the old log start without its segments.
+/// Makes the new log start durable, and then renames the files of the removed segments to
+/// `.deleted`. In the opposite order, a crash could restore the old log start without its segments.
 fn commit_segment_removal(
     directory: &Directory,
     log: &LogShared,
@@ -372,13 +390,16 @@ fn commit_segment_removal(
 ) -> Result<(), Fault> {
     log.write_journal_record().map_err(Fault::from_io_error)?;
     directory.journal.sync().map_err(Fault::Sync)?;
-    // This is the log's latest state, which may be newer than this job. That is safe: records appended in the meantime already have a
-    // segment file, and if more segments were deleted in the meantime, this function will run again.
+    // This is the log's latest state, which may be newer than this job. That is safe: records
+    // appended in the meantime already have a segment file, and if more segments were deleted in
+    // the meantime, this function will run again.
     let view = log.view.load();
-    // Write the leader epoch checkpoint before the renames. Its first entry begins at the new log start, so recovery can tell that the
-    // segments were deleted on purpose even if the journal is damaged.
+    // Write the leader epoch checkpoint before the renames. Its first entry begins at the new log
+    // start, so recovery can tell that the segments were deleted on purpose even if the journal is
+    // damaged.
     log.write_epoch_checkpoint_if_changed(&view)?;
-    // Make sure that a segment file remains, because its name tells recovery where an empty log ends.
+    // Make sure that a segment file remains, because its name tells recovery where an empty log
+    // ends.
     files::ensure_sole_segment_has_file(&log.home, view.segments.len(), view.active_base())?;
     files::rename_to_deleted(&log.home, removed)
 }

@@ -1,7 +1,8 @@
 //! Decides when to roll a log, and seals the old segment.
 //!
-//! The roll itself changes only memory. The new segment's file is created by its first write. A job on the I/O thread writes the old
-//! segment's indexes and the producer snapshot, and requests a sync.
+//! The roll itself changes only memory. The new segment's file is created by its first write. A job
+//! on the I/O thread writes the old segment's indexes and the producer snapshot, and requests a
+//! sync.
 
 use std::sync::Arc;
 
@@ -35,7 +36,8 @@ impl IncomingBatch {
 }
 
 impl PartitionLog {
-    /// Whether the log must roll before `incoming` is appended. `pending` counts the bytes that are prepared but not yet written.
+    /// Whether the log must roll before `incoming` is appended. `pending` counts the bytes that are
+    /// prepared but not yet written.
     pub(super) fn is_roll_due(
         &self,
         incoming: IncomingBatch,
@@ -45,8 +47,9 @@ impl PartitionLog {
         let limits = &self.config.segment;
         let size = self.active.size + pending;
         if size == 0 {
-            // An empty segment rolls only if the offset is too far from its base offset to be indexed. The index's size limit is ignored,
-            // because the first batch needs no entry, and a new segment would have the same limit.
+            // An empty segment rolls only if the offset is too far from its base offset to be
+            // indexed. The index's size limit is ignored, because the first batch needs no entry,
+            // and a new segment would have the same limit.
             return !self.active.index.can_express(incoming.last_offset);
         }
         size + incoming.size > u64::from(limits.bytes)
@@ -74,7 +77,8 @@ impl PartitionLog {
             return;
         };
         if segment.base() == next.base() {
-            // The old segment is empty and has the same base offset, so the new one simply replaces it.
+            // The old segment is empty and has the same base offset, so the new one simply replaces
+            // it.
             self.replace_active_segment(next);
             return;
         }
@@ -84,8 +88,8 @@ impl PartitionLog {
         self.publish_view();
     }
 
-    /// Creates a new active segment at the log end. Returns the new segment, and the writer's state of the previous active segment.
-    /// The caller must add the new segment to `segments`.
+    /// Creates a new active segment at the log end. Returns the new segment, and the writer's state
+    /// of the previous active segment. The caller must add the new segment to `segments`.
     pub(super) fn start_next_segment(
         &mut self,
         now: WallMillis,
@@ -110,7 +114,8 @@ impl PartitionLog {
         self.publish_view();
     }
 
-    /// Seals `segment` at its current size, and posts the job that writes its indexes and runs `snapshot_job`.
+    /// Seals `segment` at its current size, and posts the job that writes its indexes and runs
+    /// `snapshot_job`.
     pub(super) fn seal_segment(
         &self,
         segment: &Arc<Segment>,
@@ -118,7 +123,8 @@ impl PartitionLog {
         snapshot_job: SnapshotJob,
     ) {
         if let Err(error) = segment_state.index.close() {
-            // This can fail only if batches were indexed out of order. The index is only a cache, so the log continues.
+            // This can fail only if batches were indexed out of order. The index is only a cache,
+            // so the log continues.
             tracing::error!(log = %self.shared.key, %error, "could not finish the index of a \
                 segment; no records are affected, but please report this as a bug");
         }
@@ -134,7 +140,8 @@ impl PartitionLog {
     }
 }
 
-/// A job for the I/O thread that writes a newly sealed segment's index files, and the producer snapshot if one is due.
+/// A job for the I/O thread that writes a newly sealed segment's index files, and the producer
+/// snapshot if one is due.
 struct SealJob {
     segment: Arc<Segment>,
     index: SegmentIndex,
@@ -145,8 +152,9 @@ struct SealJob {
 
 impl SealJob {
     fn run(self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
-        // Write nothing if the file names may now belong to another segment. A closed log may have been deleted and recreated, and the
-        // cleaner may have replaced this segment while the job waited for a retry.
+        // Write nothing if the file names may now belong to another segment. A closed log may have
+        // been deleted and recreated, and the cleaner may have replaced this segment while the job
+        // waited for a retry.
         if directory.is_offline() || log.is_closed() || self.segment.has_stopped_using_index_files()
         {
             return;
@@ -157,8 +165,8 @@ impl SealJob {
                 // The sync lets the recovery point advance to the next segment's base offset.
                 log.request_sync();
             }
-            // Writing the files failed, so the segment keeps its index in memory. If no retry writes them, recovery rebuilds them
-            // (invariant S8).
+            // Writing the files failed, so the segment keeps its index in memory. If no retry
+            // writes them, recovery rebuilds them (invariant S8).
             Err(fault) => {
                 if fault.is_transient() {
                     let retry = Self {

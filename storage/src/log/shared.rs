@@ -1,9 +1,11 @@
-//! The state that an open log's writer shares with the I/O thread: the current `LogView`, and how much of the log is on stable storage.
+//! The state that an open log's writer shares with the I/O thread: the current `LogView`, and how
+//! much of the log is on stable storage.
 //!
-//! - Invariant S1: `synced <= flushed <= log_end`. The records below `synced` are durable in the log's own files. The records from `synced`
-//!   up to `flushed` are durable in the write-ahead log.
-//! - The log is marked dirty in the partition journal before its first unsynced write ([`LogShared::begin_write`]). It is marked clean
-//!   only when every write that has begun is synced ([`LogShared::finish_flush`]). Both methods hold the same lock, so no write can begin
+//! - Invariant S1: `synced <= flushed <= log_end`. The records below `synced` are durable in the
+//!   log's own files. The records from `synced` up to `flushed` are durable in the write-ahead log.
+//! - The log is marked dirty in the partition journal before its first unsynced write
+//!   ([`LogShared::begin_write`]). It is marked clean only when every write that has begun is
+//!   synced ([`LogShared::finish_flush`]). Both methods hold the same lock, so no write can begin
 //!   while the log is being marked clean.
 
 use std::io;
@@ -51,28 +53,34 @@ pub(crate) struct LogShared {
     is_dir_unsynced: AtomicBool,
     /// The number of file jobs that are waiting for a retry after a temporary error.
     retries: AtomicUsize,
-    /// The segment files that still hold bytes past a truncation point. Each is shortened once no reader uses those bytes.
+    /// The segment files that still hold bytes past a truncation point. Each is shortened once no
+    /// reader uses those bytes.
     tails: Mutex<Vec<TruncatedTail>>,
     /// Segments that retention has removed while they still had unsynced writes.
     removed_unsynced: Mutex<Vec<Arc<Segment>>>,
     is_closed: AtomicBool,
 }
 
-/// The bytes of a segment's file after a truncation point. They are removed once no reader uses them.
+/// The bytes of a segment's file after a truncation point. They are removed once no reader uses
+/// them.
 #[derive(Debug)]
 pub(crate) struct TruncatedTail {
-    /// The segment after the truncation. If it is truncated again, the new `TruncatedTail` waits until all strong references to it
-    /// are gone, including this one. The two truncations are therefore applied to the file in order (invariant S5).
+    /// The segment after the truncation. If it is truncated again, the new `TruncatedTail` waits
+    /// until all strong references to it are gone, including this one. The two truncations are
+    /// therefore applied to the file in order (invariant S5).
     pub(crate) segment: Arc<Segment>,
-    /// The file to shorten. A handle is needed because the file may be renamed, or its segment removed, before the file is shortened.
+    /// The file to shorten. A handle is needed because the file may be renamed, or its segment
+    /// removed, before the file is shortened.
     pub(crate) file: Arc<SegmentFile>,
     pub(crate) size: u64,
-    /// The segment as it was before the truncation. When its last strong reference is gone, no reader uses the truncated bytes.
+    /// The segment as it was before the truncation. When its last strong reference is gone, no
+    /// reader uses the truncated bytes.
     pub(crate) before: Weak<Segment>,
 }
 
 impl TruncatedTail {
-    /// Shortens the file to `size`. Returns `Ok` if another process has deleted the file, because an error would block the log's flushes.
+    /// Shortens the file to `size`. Returns `Ok` if another process has deleted the file, because
+    /// an error would block the log's flushes.
     fn shorten_file(&self) -> Result<(), Fault> {
         match self.file.truncate_to_size(self.size) {
             Err(Fault::Call(error) | Fault::OutOfResources(error))
@@ -85,25 +93,28 @@ impl TruncatedTail {
     }
 }
 
-/// How far the log is on stable storage, and which state the partition journal has recorded for the log.
+/// How far the log is on stable storage, and which state the partition journal has recorded for the
+/// log.
 #[derive(Debug)]
 struct DurabilityState {
-    /// How far the log is durable, in its own files or in the write-ahead log. An acknowledgement that needs a flush waits for this value.
+    /// How far the log is durable, in its own files or in the write-ahead log. An acknowledgement
+    /// that needs a flush waits for this value.
     flushed: FlushPosition,
-    /// How far the log's own segment files are synced. Records that are durable only in the write-ahead log are not included. The recovery
-    /// point never exceeds this position.
+    /// How far the log's own segment files are synced. Records that are durable only in the
+    /// write-ahead log are not included. The recovery point never exceeds this position.
     synced: FlushPosition,
     generation: u64,
     /// The number of writes that have begun since the log was opened.
     writes: u64,
     is_dirty: bool,
-    /// The number of a record in the partition journal that marks this log as dirty. While the log is dirty, a flush is complete only once
-    /// that record is synced.
+    /// The number of a record in the partition journal that marks this log as dirty. While the log
+    /// is dirty, a flush is complete only once that record is synced.
     dirty_record_number: u64,
     /// A recovery point that has been written to the partition journal. It can lag behind `synced`.
     journaled: Offset,
     high_watermark: Offset,
-    /// The last stable offset: the lower of the high watermark and the first offset of the oldest unfinished transaction.
+    /// The last stable offset: the lower of the high watermark and the first offset of the oldest
+    /// unfinished transaction.
     stable_end: Offset,
     written_epochs: Arc<EpochCache>,
     flush_delay: Duration,
@@ -114,8 +125,8 @@ struct DurabilityState {
 #[derive(Debug)]
 pub(crate) struct InitialState {
     pub(crate) view: LogView,
-    /// The leader epochs as stored in the checkpoint file. They differ from the epochs in `view` if recovery had to rebuild some epochs
-    /// from the batches.
+    /// The leader epochs as stored in the checkpoint file. They differ from the epochs in `view` if
+    /// recovery had to rebuild some epochs from the batches.
     pub(crate) written_epochs: Arc<EpochCache>,
     pub(crate) flushed: Offset,
     pub(crate) high_watermark: Offset,
@@ -208,17 +219,20 @@ impl LogShared {
         }
     }
 
-    /// Whether the log is closed. A job must not write the files or the journal record of a closed log.
+    /// Whether the log is closed. A job must not write the files or the journal record of a closed
+    /// log.
     pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
     }
 
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
-        // Remove the log from the directory's list of compacted logs now. Otherwise the entry would stay forever if no cleaner runs.
+        // Remove the log from the directory's list of compacted logs now. Otherwise the entry would
+        // stay forever if no cleaner runs.
         self.directory.unregister_from_cleaner(self.key);
         self.directory.cleanup_delays.remove_log(self.key);
-        // A queued job may keep `self` alive for a while. Clear these lists now, so that their file descriptors are closed.
+        // A queued job may keep `self` alive for a while. Clear these lists now, so that their file
+        // descriptors are closed.
         self.tails.lock().clear();
         self.removed_unsynced.lock().clear();
     }
@@ -227,27 +241,30 @@ impl LogShared {
         self.tails.lock().push(tail);
     }
 
-    /// Remembers segments that retention removes, so that the next sync still makes their writes durable. That matters because a power
-    /// failure may undo the removal. Call this before publishing the new view.
+    /// Remembers segments that retention removes, so that the next sync still makes their writes
+    /// durable. That matters because a power failure may undo the removal. Call this before
+    /// publishing the new view.
     pub(crate) fn track_removed_segments(&self, segments: &[Arc<Segment>]) {
         let unsynced = segments.iter().filter(|segment| segment.is_unsynced());
         self.removed_unsynced.lock().extend(unsynced.cloned());
     }
 
-    /// Shortens the segment files that still hold bytes past a truncation point. A file is skipped while a reader still uses those bytes,
-    /// unless `is_closing` is set.
+    /// Shortens the segment files that still hold bytes past a truncation point. A file is skipped
+    /// while a reader still uses those bytes, unless `is_closing` is set.
     pub(crate) fn shorten_truncated_files(&self, is_closing: bool) -> Result<(), Fault> {
         let mut tails = self.tails.lock();
         while let Some(at) = tails
             .iter()
             .position(|tail| is_closing || tail.before.strong_count() == 0)
         {
-            // Apply the truncations oldest first. If a file was truncated twice, the older truncation sets the larger file size, so
-            // applying it last would extend the file again.
+            // Apply the truncations oldest first. If a file was truncated twice, the older
+            // truncation sets the larger file size, so applying it last would extend the file
+            // again.
             if let Some(tail) = tails.get(at) {
                 tail.shorten_file()?;
             }
-            // Remove the entry only after the file has been shortened, so that a temporary error leads to a retry.
+            // Remove the entry only after the file has been shortened, so that a temporary error
+            // leads to a retry.
             tails.remove(at);
         }
         Ok(())
@@ -272,7 +289,8 @@ impl LogShared {
         durable.stable_end = stable_end;
     }
 
-    /// The offset below which the cleaner may work: the lower of the last stable offset and the journal's recovery point.
+    /// The offset below which the cleaner may work: the lower of the last stable offset and the
+    /// journal's recovery point.
     pub(crate) fn cleanable_end_offset(&self) -> Offset {
         let durable = self.lock();
         durable.stable_end.min(durable.journaled)
@@ -292,7 +310,8 @@ impl LogShared {
         }
     }
 
-    /// Notes that a file in the log's directory was created or renamed, so that the next flush syncs the directory.
+    /// Notes that a file in the log's directory was created or renamed, so that the next flush
+    /// syncs the directory.
     pub(crate) fn mark_dir_unsynced(&self) {
         self.is_dir_unsynced.store(true, Ordering::Release);
     }
@@ -316,7 +335,8 @@ impl LogShared {
         }
     }
 
-    /// Marks the log dirty and counts a write. This must succeed before any byte is written. Returns the number of writes begun so far.
+    /// Marks the log dirty and counts a write. This must succeed before any byte is written.
+    /// Returns the number of writes begun so far.
     pub(crate) fn begin_write(self: &Arc<Self>) -> io::Result<u64> {
         let mut durable = self.lock();
         if !durable.is_dirty {
@@ -340,11 +360,12 @@ impl LogShared {
         }
     }
 
-    /// Records a truncation, and lowers the flushed and synced offsets to the new log end. `view` is the new view, not yet published.
+    /// Records a truncation, and lowers the flushed and synced offsets to the new log end. `view`
+    /// is the new view, not yet published.
     ///
-    /// This writes a journal record that marks the log dirty. On success, the caller must post the job that truncates the files with
-    /// [`LogShared::post_already_counted_job`]. That job syncs the journal record before it touches a segment. After an error, nothing has
-    /// changed.
+    /// This writes a journal record that marks the log dirty. On success, the caller must post the
+    /// job that truncates the files with [`LogShared::post_already_counted_job`]. That job syncs
+    /// the journal record before it touches a segment. After an error, nothing has changed.
     pub(crate) fn begin_truncation(self: &Arc<Self>, view: &LogView) -> io::Result<()> {
         let mut durable = self.lock();
         let before = durable.synced;
@@ -363,7 +384,8 @@ impl LogShared {
         durable.journaled = durable.synced.end;
         durable.is_dirty = true;
         self.start_flush_timer(&mut durable);
-        // Count the truncation's file job as pending now. Otherwise the flush timer could mark the log clean before the job is posted.
+        // Count the truncation's file job as pending now. Otherwise the flush timer could mark the
+        // log clean before the job is posted.
         self.home.jobs.fetch_add(1, Ordering::AcqRel);
         Ok(())
     }
@@ -376,20 +398,23 @@ impl LogShared {
         Ok(())
     }
 
-    /// Asks the I/O thread to flush the log by syncing its own files, instead of copying its new batches to the write-ahead log.
+    /// Asks the I/O thread to flush the log by syncing its own files, instead of copying its new
+    /// batches to the write-ahead log.
     pub(crate) fn request_sync(self: &Arc<Self>) {
         self.is_sync_due.store(true, Ordering::Release);
         self.request_flush();
     }
 
-    /// Asks the I/O thread to make all appended records durable. It may use the write-ahead log instead of syncing the log's own files.
+    /// Asks the I/O thread to make all appended records durable. It may use the write-ahead log
+    /// instead of syncing the log's own files.
     pub(crate) fn request_flush(self: &Arc<Self>) {
         if !self.is_flush_queued.swap(true, Ordering::AcqRel) {
             self.directory.queue.push_flush(Arc::clone(self));
         }
     }
 
-    /// Asks for a low-priority flush, whose only purpose is to let the log's file descriptor be closed.
+    /// Asks for a low-priority flush, whose only purpose is to let the log's file descriptor be
+    /// closed.
     pub(crate) fn request_low_priority_flush(self: &Arc<Self>) {
         if !self
             .is_low_priority_flush_queued
@@ -401,7 +426,8 @@ impl LogShared {
         }
     }
 
-    /// Raises a low-priority flush request to normal priority. Returns true if the caller must add the log to the normal flush queue.
+    /// Raises a low-priority flush request to normal priority. Returns true if the caller must add
+    /// the log to the normal flush queue.
     pub(crate) fn promote_low_priority_flush(&self) -> bool {
         self.is_low_priority_flush_queued
             .store(false, Ordering::Release);
@@ -409,7 +435,8 @@ impl LogShared {
         !self.is_flush_queued.swap(true, Ordering::AcqRel)
     }
 
-    /// Schedules the retry of a failed flush. Further flushes that fail before the timer fires share that retry.
+    /// Schedules the retry of a failed flush. Further flushes that fail before the timer fires
+    /// share that retry.
     pub(crate) fn schedule_flush_retry(self: Arc<Self>) {
         if !self.is_flush_postponed.swap(true, Ordering::AcqRel) {
             let log = Arc::clone(&self);
@@ -421,20 +448,23 @@ impl LogShared {
         }
     }
 
-    /// Begins a flush. Returns true if the flush must sync the log's own files, and may not use the write-ahead log instead.
+    /// Begins a flush. Returns true if the flush must sync the log's own files, and may not use the
+    /// write-ahead log instead.
     ///
-    /// From this call on, a new flush request queues another flush. Call this after taking the log from the flush queue and before loading
-    /// the view. The view then contains the records of all earlier requests.
+    /// From this call on, a new flush request queues another flush. Call this after taking the log
+    /// from the flush queue and before loading the view. The view then contains the records of all
+    /// earlier requests.
     pub(crate) fn begin_flush(&self) -> bool {
-        // A writer that called `request_flush` while this flag was set has queued nothing, and relies on this flush for its records. Clear
-        // the flag with a swap: unlike a plain store, a swap has acquire semantics, so this thread sees the `LogView` that the writer
-        // published.
+        // A writer that called `request_flush` while this flag was set has queued nothing, and
+        // relies on this flush for its records. Clear the flag with a swap: unlike a plain store, a
+        // swap has acquire semantics, so this thread sees the `LogView` that the writer published.
         self.is_flush_queued.swap(false, Ordering::AcqRel);
         self.is_sync_due.swap(false, Ordering::AcqRel)
     }
 
-    /// Estimates how many bytes a sync would have to write. If the log has rolled since the last sync, the estimate is the full size of
-    /// all unsynced segments, even if one of them is partly synced.
+    /// Estimates how many bytes a sync would have to write. If the log has rolled since the last
+    /// sync, the estimate is the full size of all unsynced segments, even if one of them is partly
+    /// synced.
     pub(crate) fn unsynced_bytes(&self) -> u64 {
         let synced = self.lock().synced;
         let view = self.view.load();
@@ -446,22 +476,26 @@ impl LogShared {
         sealed.saturating_add(view.active.size)
     }
 
-    /// Starts to write the active segment to disk, without waiting. This makes nothing durable, so [`LogShared::sync`] must still follow.
+    /// Starts to write the active segment to disk, without waiting. This makes nothing durable, so
+    /// [`LogShared::sync`] must still follow.
     pub(crate) fn start_sync(&self) -> io::Result<()> {
         let view = self.view.load_full();
         let active = view.active_segment();
         active.map_or(Ok(()), |segment| segment.file_handle().start_sync())
     }
 
-    /// Syncs the segments, leader epochs and directory entries of `view`. Call this only on the I/O thread or one of its helper threads.
+    /// Syncs the segments, leader epochs and directory entries of `view`. Call this only on the I/O
+    /// thread or one of its helper threads.
     pub(crate) fn sync(&self, view: &LogView) -> Result<(), Fault> {
         self.run_on_files(|| self.sync_files(view))
     }
 
-    /// Runs `work` on the log's files. Call this only on the I/O thread or one of its helper threads.
+    /// Runs `work` on the log's files. Call this only on the I/O thread or one of its helper
+    /// threads.
     ///
-    /// If `work` fails because another process has deleted the partition's directory, this method recreates the directory, flags every
-    /// segment for repair and runs `work` again. It does not simply return the error, which could take the whole data directory offline.
+    /// If `work` fails because another process has deleted the partition's directory, this method
+    /// recreates the directory, flags every segment for repair and runs `work` again. It does not
+    /// simply return the error, which could take the whole data directory offline.
     pub(crate) fn run_on_files(
         &self,
         mut work: impl FnMut() -> Result<(), Fault>,
@@ -471,8 +505,8 @@ impl LogShared {
         let is_missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
         let is_removed = matches!(&result, Err(Fault::Call(error) | Fault::Sync(error)) if is_missing(error))
         && fs.list(&self.home.dir).is_err_and(|error| is_missing(&error))
-        // Recreate the log's directory only if the data directory still has its journal file. If that is missing too, the whole disk is
-        // gone.
+        // Recreate the log's directory only if the data directory still has its journal file. If
+        // that is missing too, the whole disk is gone.
         && fs.open(&self.directory.path.join(journal::FILE_NAME), OpenMode::Read).is_ok();
         if !is_removed || self.is_closed() {
             return result;
@@ -487,8 +521,9 @@ impl LogShared {
 
     fn sync_files(&self, view: &LogView) -> Result<(), Fault> {
         self.shorten_truncated_files(false)?;
-        // Also sync the segments that retention has removed, because a power failure may undo the removal. If such a segment
-        // reappeared incomplete, recovery would discard all later segments.
+        // Also sync the segments that retention has removed, because a power failure may undo the
+        // removal. If such a segment reappeared incomplete, recovery would discard all later
+        // segments.
         let removed = std::mem::take(&mut *self.removed_unsynced.lock());
         for segment in removed.iter().chain(view.segments.iter()) {
             segment.sync().map_err(Fault::Sync)?;
@@ -503,16 +538,18 @@ impl LogShared {
         Ok(())
     }
 
-    /// Writes the leader epoch checkpoint if the epochs have changed. Call this before the recovery point passes the start of a new epoch,
-    /// because recovery rebuilds epochs only from the batches above the recovery point.
+    /// Writes the leader epoch checkpoint if the epochs have changed. Call this before the recovery
+    /// point passes the start of a new epoch, because recovery rebuilds epochs only from the
+    /// batches above the recovery point.
     pub(super) fn write_epoch_checkpoint_if_changed(&self, view: &LogView) -> Result<(), Fault> {
         let written = Arc::clone(&self.lock().written_epochs);
         if Arc::ptr_eq(&written, &view.epochs) || *written == *view.epochs {
             return Ok(());
         }
-        // If the log has been truncated (`generation > 0`), the journal record that marks it dirty must be durable before the shortened
-        // epoch list is written. Otherwise a power failure could bring the truncated records back without their epochs. The truncation's
-        // I/O job syncs the journal too, but may not have done so yet.
+        // If the log has been truncated (`generation > 0`), the journal record that marks it dirty
+        // must be durable before the shortened epoch list is written. Otherwise a power failure
+        // could bring the truncated records back without their epochs. The truncation's I/O job
+        // syncs the journal too, but may not have done so yet.
         if view.generation > 0 && self.is_dirty_mark_unsynced() {
             self.directory.journal.sync().map_err(Fault::Sync)?;
         }
@@ -538,8 +575,9 @@ impl LogShared {
     /// Records that everything in `view` is synced, and advances the recovery point in the journal.
     /// The offsets do not advance if the log has been truncated since `view` was taken.
     ///
-    /// `is_settling` means that the log's flush timer caused this flush. A timer flush also marks the log clean in the journal, provided
-    /// that `view` covers all writes and truncations and that no file job is pending.
+    /// `is_settling` means that the log's flush timer caused this flush. A timer flush also marks
+    /// the log clean in the journal, provided that `view` covers all writes and truncations and
+    /// that no file job is pending.
     pub(crate) fn finish_flush(
         self: &Arc<Self>,
         view: &LogView,
@@ -559,17 +597,19 @@ impl LogShared {
             && (durable.journaled < active_base
                 || self.journal_has_stale_active_segment(&durable, active_base));
         let mut noted = Ok(());
-        // Write each new recovery point to the journal, because the synced records may get acknowledged. Recovery uses that point to
-        // distinguish damage to synced records from an unsynced write that a crash interrupted.
+        // Write each new recovery point to the journal, because the synced records may get
+        // acknowledged. Recovery uses that point to distinguish damage to synced records from an
+        // unsynced write that a crash interrupted.
         if is_clean || is_segment_done || durable.journaled < durable.synced.end {
             let is_dirty = durable.is_dirty && !is_clean;
             let state = self.build_journal_state(&durable, &now, is_dirty);
             noted = self.directory.journal.put(self.key, state).map(|record| {
                 durable.journaled = durable.synced.end;
                 durable.is_dirty = is_dirty;
-                // This may be the first journal record to show that the active segment has data. If so, make the next flush sync the
-                // record. Otherwise the journal could show an empty active segment after a crash, and the replay of the write-ahead log
-                // would assume that the segment was truncated.
+                // This may be the first journal record to show that the active segment has data. If
+                // so, make the next flush sync the record. Otherwise the journal could show an
+                // empty active segment after a crash, and the replay of the write-ahead log would
+                // assume that the segment was truncated.
                 if is_first_of_segment && self.directory.write_ahead.is_allowed() {
                     durable.dirty_record_number = record;
                 }
@@ -584,8 +624,9 @@ impl LogShared {
         noted
     }
 
-    /// Whether the log's journal record has the right recovery point but names an old segment as active. This happens when a clean, idle
-    /// log rolls. The record must then be updated, because the cleaner may rewrite the old segment.
+    /// Whether the log's journal record has the right recovery point but names an old segment as
+    /// active. This happens when a clean, idle log rolls. The record must then be updated, because
+    /// the cleaner may rewrite the old segment.
     fn journal_has_stale_active_segment(
         &self,
         durable: &DurabilityState,
@@ -596,8 +637,9 @@ impl LogShared {
         is_idle && journaled().is_some_and(|state| state.active_base < active_base)
     }
 
-    /// Whether the log has changed after it was opened, or has pending file work. A new leader epoch that has no records yet does not
-    /// count as a change, because the journal stores that epoch.
+    /// Whether the log has changed after it was opened, or has pending file work. A new leader
+    /// epoch that has no records yet does not count as a change, because the journal stores that
+    /// epoch.
     pub(crate) fn has_changed_since_open(&self, view: &LogView) -> bool {
         let durable = self.lock();
         let is_written = durable.is_dirty || durable.writes > 0 || durable.generation > 0;
@@ -612,8 +654,9 @@ impl LogShared {
             || self.is_dir_unsynced.load(Ordering::Acquire)
     }
 
-    /// Writes the log's final journal record, after everything was synced. The record marks the log as dirty if changes to its files are
-    /// unfinished, or if `is_ready` is false, as it is during a truncation or after a failed write that could not be undone.
+    /// Writes the log's final journal record, after everything was synced. The record marks the log
+    /// as dirty if changes to its files are unfinished, or if `is_ready` is false, as it is during
+    /// a truncation or after a failed write that could not be undone.
     pub(crate) fn write_final_journal_record(
         &self,
         view: &LogView,
@@ -628,7 +671,8 @@ impl LogShared {
         Ok(())
     }
 
-    /// Queues `job` for the I/O thread. The job counts as pending in [`LogShared::pending_job_count`] until it has run.
+    /// Queues `job` for the I/O thread. The job counts as pending in
+    /// [`LogShared::pending_job_count`] until it has run.
     pub(crate) fn post_job(
         self: &Arc<Self>,
         job: impl FnOnce(&Arc<Directory>, &Arc<Self>) + Send + 'static,
@@ -667,7 +711,8 @@ impl LogShared {
             });
     }
 
-    /// Whether a file job of this log is waiting for a retry. Call this only on the I/O thread or one of its helper threads.
+    /// Whether a file job of this log is waiting for a retry. Call this only on the I/O thread or
+    /// one of its helper threads.
     pub(crate) fn has_job_awaiting_retry(&self) -> bool {
         self.retries.load(Ordering::Acquire) > 0
     }

@@ -1,11 +1,13 @@
 //! Decides when an open log writes producer snapshots.
 //!
-//! - A snapshot holds all producers, so it can be large. A segment roll may therefore skip a large snapshot until the log has grown
-//!   by several times the snapshot's size. Snapshots thus take a fraction of the log's space, and the replay after a crash stays
-//!   bounded.
-//! - The latest skipped snapshot stays in memory (`postponed`). It is written before any record after the newest snapshot on disk is
-//!   deleted from the start of the log, because a replay could no longer recover the producer of that record.
-//! - A compacted log does not skip snapshots. A replay from an old snapshot could miss a transaction marker that the cleaner has removed.
+//! - A snapshot holds all producers, so it can be large. A segment roll may therefore skip a large
+//!   snapshot until the log has grown by several times the snapshot's size. Snapshots thus take a
+//!   fraction of the log's space, and the replay after a crash stays bounded.
+//! - The latest skipped snapshot stays in memory (`postponed`). It is written before any record
+//!   after the newest snapshot on disk is deleted from the start of the log, because a replay could
+//!   no longer recover the producer of that record.
+//! - A compacted log does not skip snapshots. A replay from an old snapshot could miss a
+//!   transaction marker that the cleaner has removed.
 //! - The thread that appends to the log only clones the producer state. The I/O thread encodes it.
 
 use std::time::Duration;
@@ -18,9 +20,11 @@ use crate::segment::{FileKind, replace_small_file};
 use crate::time::WallMillis;
 use crate::view::LogView;
 
-/// A producer snapshot up to this size (one disk block) is cheap enough to be written at every roll.
+/// A producer snapshot up to this size (one disk block) is cheap enough to be written at every
+/// roll.
 const SMALL_SNAPSHOT_BYTES_MAX: u64 = 4096;
-/// Segment rolls may skip writing a large producer snapshot until the log has grown by this multiple of the snapshot's size.
+/// Segment rolls may skip writing a large producer snapshot until the log has grown by this
+/// multiple of the snapshot's size.
 const LOG_GROWTH_TO_SNAPSHOT_SIZE_RATIO: u64 = 4;
 
 /// The producer state that results from the batches below `offset`.
@@ -37,20 +41,22 @@ impl Snapshot {
     }
 }
 
-/// Tracks the log's last written producer snapshot, and holds a newer one (`postponed`) whose write has been postponed.
+/// Tracks the log's last written producer snapshot, and holds a newer one (`postponed`) whose write
+/// has been postponed.
 #[derive(Debug)]
 pub(super) struct SnapshotTracker {
-    /// The offset from which a rebuild of the producer state would replay the log. Normally the last written snapshot has this offset.
+    /// The offset from which a rebuild of the producer state would replay the log. Normally the
+    /// last written snapshot has this offset.
     written: Offset,
-    /// The total size of the segments that were sealed since the last producer snapshot. `None` means that the size is unknown, in which
-    /// case the next segment roll writes a snapshot.
+    /// The total size of the segments that were sealed since the last producer snapshot. `None`
+    /// means that the size is unknown, in which case the next segment roll writes a snapshot.
     bytes_since_snapshot: Option<u64>,
     postponed: Option<Box<Snapshot>>,
 }
 
 impl SnapshotTracker {
-    /// Creates the tracker for a log whose producer state, `producers`, has just been rebuilt. `written` is the offset from which the log
-    /// was replayed for that rebuild.
+    /// Creates the tracker for a log whose producer state, `producers`, has just been rebuilt.
+    /// `written` is the offset from which the log was replayed for that rebuild.
     pub(super) fn new(view: &LogView, producers: &ProducerStates, written: Offset) -> Self {
         let is_postponed = written < view.active_base() && !producers.is_empty();
         Self {
@@ -60,8 +66,8 @@ impl SnapshotTracker {
         }
     }
 
-    /// Expires idle producers in the snapshot whose write has been postponed (`postponed`), if there is one. That snapshot would otherwise keep
-    /// them in memory.
+    /// Expires idle producers in the snapshot whose write has been postponed (`postponed`), if
+    /// there is one. That snapshot would otherwise keep them in memory.
     pub(super) fn expire_idle_producers(&mut self, now: WallMillis, expiration: Duration) {
         if let Some(postponed) = &mut self.postponed {
             postponed.producers.remove_some_expired(now, expiration);
@@ -76,23 +82,27 @@ impl SnapshotTracker {
     }
 }
 
-/// A job that writes the transaction indexes of `view`, and optionally a producer snapshot at or below the view's log end.
+/// A job that writes the transaction indexes of `view`, and optionally a producer snapshot at or
+/// below the view's log end.
 #[derive(Debug)]
 pub(super) struct SnapshotJob {
     view: LogView,
     snapshot: Option<Box<Snapshot>>,
-    /// A superseded snapshot. Freeing a large snapshot is slow, so the job carries it to the I/O thread to be dropped there.
+    /// A superseded snapshot. Freeing a large snapshot is slow, so the job carries it to the I/O
+    /// thread to be dropped there.
     _outdated: Option<Box<Snapshot>>,
 }
 
 impl SnapshotJob {
-    /// Writes the transaction indexes and the producer snapshot, unless they may be stale or incomplete. The caller must then sync the
-    /// directory. `is_retry` means that this job has failed before, so jobs that were queued after it may have run in the meantime.
+    /// Writes the transaction indexes and the producer snapshot, unless they may be stale or
+    /// incomplete. The caller must then sync the directory. `is_retry` means that this job has
+    /// failed before, so jobs that were queued after it may have run in the meantime.
     pub(super) fn write(&self, log: &LogShared, is_retry: bool) -> Result<(), Fault> {
         let view = &self.view;
         let home = &log.home;
-        // Write nothing if this job may be running out of order and the log has aborted transactions. The job could overwrite newer
-        // transaction indexes, or save state that is valid only once the cleaner has finished replacing segment files. Skipping it is safe,
+        // Write nothing if this job may be running out of order and the log has aborted
+        // transactions. The job could overwrite newer transaction indexes, or save state that is
+        // valid only once the cleaner has finished replacing segment files. Skipping it is safe,
         // because the producer state can still be rebuilt from an earlier snapshot.
         let is_out_of_order = is_retry
             || log.has_job_awaiting_retry()
@@ -114,8 +124,8 @@ impl SnapshotJob {
 }
 
 impl PartitionLog {
-    /// Decides whether a segment roll writes a producer snapshot or skips it. `view` shows the log up to the end of the segment being
-    /// sealed.
+    /// Decides whether a segment roll writes a producer snapshot or skips it. `view` shows the log
+    /// up to the end of the segment being sealed.
     pub(super) fn build_snapshot_job_for_roll(&mut self, view: LogView) -> SnapshotJob {
         let size = self.producers.snapshot_size();
         let roll_write_policy = &self.shared.directory.roll_write_policy;
@@ -147,11 +157,12 @@ impl PartitionLog {
         }
     }
 
-    /// Prepares for the deletion of the batches below `offset`. If rebuilding the producer state would need any of those batches, queues
-    /// a job that writes the postponed producer snapshot.
+    /// Prepares for the deletion of the batches below `offset`. If rebuilding the producer state
+    /// would need any of those batches, queues a job that writes the postponed producer snapshot.
     ///
-    /// Call this before the log forgets the aborted transactions below `offset`, because the job also writes transaction indexes.
-    /// These indexes must still list the old transactions, in case a crash restores the old log start.
+    /// Call this before the log forgets the aborted transactions below `offset`, because the job
+    /// also writes transaction indexes. These indexes must still list the old transactions, in case
+    /// a crash restores the old log start.
     pub(super) fn ensure_snapshot_before_deletion(&mut self, offset: Offset) {
         if self.snapshots.written >= offset {
             return;
@@ -159,7 +170,8 @@ impl PartitionLog {
         self.post_postponed_snapshot(offset.max(self.bounds.log_start));
     }
 
-    /// Queues the write of the postponed producer snapshot, if any. A snapshot below `log_start` is useless and is not written.
+    /// Queues the write of the postponed producer snapshot, if any. A snapshot below `log_start` is
+    /// useless and is not written.
     pub(super) fn post_postponed_snapshot(&mut self, log_start: Offset) {
         let Some(postponed) = self
             .snapshots
@@ -179,8 +191,9 @@ impl PartitionLog {
             if directory.is_offline() || log.is_closed() {
                 return;
             }
-            // Make the producer snapshot durable at once. The next job may remove the segments below the snapshot's offset, and the
-            // producer state could then no longer be rebuilt from their batches.
+            // Make the producer snapshot durable at once. The next job may remove the segments
+            // below the snapshot's offset, and the producer state could then no longer be rebuilt
+            // from their batches.
             let write_durably = || {
                 snapshot_job.write(log, false)?;
                 let synced = log.home.fs.sync_dir(&log.home.dir);

@@ -1,5 +1,5 @@
-//! Makes a log's start durable on request. Without that, a power failure can bring deleted records back, because the start is only an
-//! unsynced record in the partition journal.
+//! Makes a log's start durable on request. Without that, a power failure can bring deleted records
+//! back, because the start is only an unsynced record in the partition journal.
 
 use std::sync::Arc;
 
@@ -31,7 +31,8 @@ impl StartSync {
 }
 
 impl PartitionLog {
-    /// No record below this offset returns after a power failure. It advances only after [`Self::request_flush_of_start`].
+    /// No record below this offset returns after a power failure. It advances only after
+    /// [`Self::request_flush_of_start`].
     pub fn flushed_start(&self) -> Offset {
         let journal = &self.shared.directory.journal;
         let start = match self.start_sync.pending {
@@ -41,7 +42,8 @@ impl PartitionLog {
         start.min(self.log_start())
     }
 
-    /// Requests a sync of the log start, unless it is durable or a sync is pending. Call this again after each [`LogEvent::Flushed`].
+    /// Requests a sync of the log start, unless it is durable or a sync is pending. Call this again
+    /// after each [`LogEvent::Flushed`].
     pub fn request_flush_of_start(&mut self) {
         let start = self.log_start();
         let directory = &self.shared.directory;

@@ -1,8 +1,10 @@
 //! Tracks a log's aborted transactions and its last stable offset.
 //!
-//! - Invariant R7: the last stable offset passes the start of a transaction only after its marker is below the high watermark.
-//! - A `LogView` lists the aborted transactions among its records. A transaction must leave the list when its abort marker is removed.
-//!   Otherwise a consumer would keep skipping the producer's batches, waiting for the marker.
+//! - Invariant R7: the last stable offset passes the start of a transaction only after its marker
+//!   is below the high watermark.
+//! - A `LogView` lists the aborted transactions among its records. A transaction must leave the
+//!   list when its abort marker is removed. Otherwise a consumer would keep skipping the producer's
+//!   batches, waiting for the marker.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +14,8 @@ use crate::ids::{Offset, ProducerEpoch, ProducerId};
 use crate::index::{AbortedTransaction, AbortedTxnIndex, AbortedTxnSnapshot};
 use crate::producer_state::{CompletedTxn, ProducerStates, ReplayError};
 
-/// The ids and epochs of the producers with an open transaction, in ascending order. `None` if there are none.
+/// The ids and epochs of the producers with an open transaction, in ascending order. `None` if
+/// there are none.
 type ProducersInTransaction = Option<Arc<[(ProducerId, ProducerEpoch)]>>;
 
 /// The transactions of a log as readers see them.
@@ -21,8 +24,9 @@ pub(crate) struct TransactionsView {
     pub(crate) aborted: AbortedTxnSnapshot,
     pub(crate) first_unstable: Option<Offset>,
     open: ProducersInTransaction,
-    /// Whether the transaction state may be incomplete, because it was rebuilt from a damaged log with missing records. Such a state is not
-    /// saved to disk, which ensures that it is rebuilt again after the repair.
+    /// Whether the transaction state may be incomplete, because it was rebuilt from a damaged log
+    /// with missing records. Such a state is not saved to disk, which ensures that it is rebuilt
+    /// again after the repair.
     pub(crate) is_partial: bool,
 }
 
@@ -33,8 +37,9 @@ impl TransactionsView {
     }
 }
 
-/// A hole (a range of offsets lost to damage) that was found while replaying the log.
-/// Lists the transactions that were open at the hole's start, because their markers may be among the lost records.
+/// A hole (a range of offsets lost to damage) that was found while replaying the log. Lists the
+/// transactions that were open at the hole's start, because their markers may be among the lost
+/// records.
 #[derive(Clone, Debug)]
 pub(crate) struct TransactionsOpenAtHole {
     hole_end: Offset,
@@ -56,12 +61,13 @@ impl TransactionsOpenAtHole {
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
     aborted: AbortedTxnIndex,
-    /// The completed transactions whose markers are still at or above the high watermark, in the order of the markers.
+    /// The completed transactions whose markers are still at or above the high watermark, in the
+    /// order of the markers.
     ending: VecDeque<CompletedTxn>,
     first_unstable: Option<Offset>,
     open: ProducersInTransaction,
-    /// The log end offset when the producer state was last rebuilt. A transaction verification (KIP-890) that started at a lower log end
-    /// is no longer valid.
+    /// The log end offset when the producer state was last rebuilt. A transaction verification
+    /// (KIP-890) that started at a lower log end is no longer valid.
     log_end_at_rebuild: Offset,
     crossed_holes: Vec<TransactionsOpenAtHole>,
 }
@@ -83,7 +89,8 @@ impl Transactions {
         transactions
     }
 
-    /// Applies a batch to `producers`. If the batch aborts a transaction, also adds that transaction to `aborted`.
+    /// Applies a batch to `producers`. If the batch aborts a transaction, also adds that
+    /// transaction to `aborted`.
     pub(crate) fn replay_txn_batch(
         aborted: &mut AbortedTxnIndex,
         producers: &mut ProducerStates,
@@ -113,7 +120,8 @@ impl Transactions {
         Ok(())
     }
 
-    /// Updates the list of open transactions, after the batches of `headers` were applied to `producers`.
+    /// Updates the list of open transactions, after the batches of `headers` were applied to
+    /// `producers`.
     pub(super) fn finish_append<'a>(
         &mut self,
         producers: &ProducerStates,
@@ -149,15 +157,16 @@ impl Transactions {
             .min();
     }
 
-    /// Forgets the ranges of lost offsets below the new log start, so that they no longer hold back the last stable offset.
+    /// Forgets the ranges of lost offsets below the new log start, so that they no longer hold back
+    /// the last stable offset.
     pub(super) fn forget_holes_below(&mut self, producers: &ProducerStates, log_start: Offset) {
         self.crossed_holes
             .retain(|doubt| doubt.hole_end > log_start);
         self.update_first_unstable(producers);
     }
 
-    /// The producers that had an open transaction at the start of `hole`, a range of offsets lost to damage. Their commit or abort markers
-    /// may be among the lost records.
+    /// The producers that had an open transaction at the start of `hole`, a range of offsets lost
+    /// to damage. Their commit or abort markers may be among the lost records.
     pub(super) fn producers_in_transaction_at_hole(
         &self,
         hole: &std::ops::Range<Offset>,
@@ -169,7 +178,8 @@ impl Transactions {
         doubt.map(|doubt| doubt.open.clone()).unwrap_or_default()
     }
 
-    /// Marks the transactions with markers below `high_watermark` as stable. Returns whether the first unstable offset has changed.
+    /// Marks the transactions with markers below `high_watermark` as stable. Returns whether the
+    /// first unstable offset has changed.
     pub(super) fn advance_high_watermark(
         &mut self,
         producers: &ProducerStates,
@@ -186,11 +196,13 @@ impl Transactions {
         self.first_unstable != before
     }
 
-    /// Returns a provisional transaction state for a log that was truncated at `end`. It is used until the state is rebuilt from the log's
-    /// files. A transaction whose abort marker was cut off holds back the last stable offset again.
+    /// Returns a provisional transaction state for a log that was truncated at `end`. It is used
+    /// until the state is rebuilt from the log's files. A transaction whose abort marker was cut
+    /// off holds back the last stable offset again.
     ///
-    /// The result forgets which transactions were open where records were lost to damage (`TransactionsOpenAtHole`). The rebuild finds
-    /// them again. Until then, no snapshot is written, and `first_unstable` still holds back the last stable offset for them.
+    /// The result forgets which transactions were open where records were lost to damage
+    /// (`TransactionsOpenAtHole`). The rebuild finds them again. Until then, no snapshot is
+    /// written, and `first_unstable` still holds back the last stable offset for them.
     pub(super) fn after_truncation(&self, end: Offset) -> Self {
         let all = self.aborted.snapshot();
         let reopened = all.aborted_at_or_after(end).map(|txn| txn.first_offset);
@@ -206,7 +218,8 @@ impl Transactions {
         }
     }
 
-    /// Forgets the aborted transactions whose markers are in `from..to`, after retention or the cleaner has removed their records.
+    /// Forgets the aborted transactions whose markers are in `from..to`, after retention or the
+    /// cleaner has removed their records.
     pub(super) fn forget_aborted_in_range(&mut self, from: Offset, to: Offset) {
         self.aborted.remove_aborted_in_range(from, to);
     }

@@ -1,11 +1,14 @@
-//! Truncates a log, or empties it and restarts it at another offset. The writer updates the state in memory, and the I/O thread then
-//! changes the files.
+//! Truncates a log, or empties it and restarts it at another offset. The writer updates the state
+//! in memory, and the I/O thread then changes the files.
 //!
-//! - The new end is visible at once; appends wait until the files are in place ([`PartitionLog::is_ready`]).
-//! - Only whole batches are removed, and bytes that a reader may still use are not overwritten. Instead, the segment is sealed at the
-//!   truncation point, and the log continues in a new file. The old file is shortened once it has no readers left.
-//! - Before any segment file changes, the partition journal durably records the new log end and marks the log dirty. If a crash leaves a
-//!   file too long, recovery truncates it at the next segment's base offset.
+//! - The new end is visible at once; appends wait until the files are in place
+//!   ([`PartitionLog::is_ready`]).
+//! - Only whole batches are removed, and bytes that a reader may still use are not overwritten.
+//!   Instead, the segment is sealed at the truncation point, and the log continues in a new file.
+//!   The old file is shortened once it has no readers left.
+//! - Before any segment file changes, the partition journal durably records the new log end and
+//!   marks the log dirty. If a crash leaves a file too long, recovery truncates it at the next
+//!   segment's base offset.
 //! - Segments are removed from last to first, so that a crash always leaves a prefix of the log.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -58,7 +61,8 @@ struct TruncatedSegment {
     size: u64,
 }
 
-/// A job for the I/O thread that applies one truncation to the log's files and rebuilds the producer state.
+/// A job for the I/O thread that applies one truncation to the log's files and rebuilds the
+/// producer state.
 #[derive(Debug)]
 struct TruncationJob {
     removed: Vec<RemovedSegment>,
@@ -68,16 +72,19 @@ struct TruncationJob {
     delete_after: Duration,
     now: WallMillis,
     producer_expiry: Duration,
-    /// Whether the truncated records are kept for a day in `.aside` files, instead of being deleted.
+    /// Whether the truncated records are kept for a day in `.aside` files, instead of being
+    /// deleted.
     sets_aside: bool,
-    /// The producer state from before the truncation. Freeing a large state is slow, so the I/O thread drops it.
+    /// The producer state from before the truncation. Freeing a large state is slow, so the I/O
+    /// thread drops it.
     outdated: Option<(ProducerStates, SnapshotTracker)>,
 }
 
 /// Why a log could not be truncated.
 #[derive(Debug, thiserror::Error)]
 pub enum TruncateError {
-    /// The I/O thread is still replacing files for an earlier truncation or for the cleaner. Retry after `LogEvent::FilesReady`.
+    /// The I/O thread is still replacing files for an earlier truncation or for the cleaner. Retry
+    /// after `LogEvent::FilesReady`.
     #[error("an earlier truncation or compaction is still replacing files")]
     Truncating,
     /// The disk is full, or there are no descriptors or no memory left: try again later.
@@ -100,13 +107,16 @@ pub enum TruncateError {
 }
 
 impl PartitionLog {
-    /// Removes every batch that contains an offset at or above `target`, and the leader epochs that start in the removed range.
+    /// Removes every batch that contains an offset at or above `target`, and the leader epochs that
+    /// start in the removed range.
     ///
-    /// Returns the new log end, which is the end of the last remaining batch, or the log start if none remains. It can be below `target`,
-    /// if `target` lay inside a batch or compaction had removed the records just before it.
+    /// Returns the new log end, which is the end of the last remaining batch, or the log start if
+    /// none remains. It can be below `target`, if `target` lay inside a batch or compaction had
+    /// removed the records just before it.
     ///
-    /// - A `target` at or above the log end removes no batch. It still removes the leader epochs that start at or above `target`, such as
-    ///   the epoch of a leader that failed before its first append.
+    /// - A `target` at or above the log end removes no batch. It still removes the leader epochs
+    ///   that start at or above `target`, such as the epoch of a leader that failed before its
+    ///   first append.
     /// - A `target` below the log start empties the log and restarts it at `target`.
     ///
     /// # Errors
@@ -120,7 +130,8 @@ impl PartitionLog {
             .map_err(|error| self.report_if_out_of_resources(error))
     }
 
-    /// Like [`PartitionLog::truncate_to`], but saves the removed records in `.aside` files, which are kept for a day.
+    /// Like [`PartitionLog::truncate_to`], but saves the removed records in `.aside` files, which
+    /// are kept for a day.
     ///
     /// # Errors
     /// [`TruncateError`]; the log is then unchanged.
@@ -199,7 +210,8 @@ impl PartitionLog {
         self.clear_and_restart_at(start, start, now, false)
     }
 
-    /// Like [`PartitionLog::restart_at`], but keeps the records for a day, in files that end with `.aside`.
+    /// Like [`PartitionLog::restart_at`], but keeps the records for a day, in files that end with
+    /// `.aside`.
     ///
     /// # Errors
     /// [`TruncateError`]; the log is then unchanged.
@@ -211,8 +223,9 @@ impl PartitionLog {
         self.clear_and_restart_at(start, start, now, true)
     }
 
-    /// Removes all records, and restarts the empty log at `start`. The new segment gets the base offset `base`, which may be below `start`.
-    /// If `sets_aside` is true, the removed records are saved in `.aside` files instead of being deleted.
+    /// Removes all records, and restarts the empty log at `start`. The new segment gets the base
+    /// offset `base`, which may be below `start`. If `sets_aside` is true, the removed records are
+    /// saved in `.aside` files instead of being deleted.
     pub(super) fn clear_and_restart_at(
         &mut self,
         base: Offset,
@@ -232,8 +245,8 @@ impl PartitionLog {
             })
     }
 
-    /// If `error` is a lack of disk space, file descriptors or memory, reports it to the data directory and returns `Shortage`.
-    /// Returns any other error unchanged.
+    /// If `error` is a lack of disk space, file descriptors or memory, reports it to the data
+    /// directory and returns `Shortage`. Returns any other error unchanged.
     fn report_if_out_of_resources(&self, error: TruncateError) -> TruncateError {
         match error {
             TruncateError::Segment {
@@ -261,7 +274,8 @@ impl PartitionLog {
         }
     }
 
-    /// Builds a version of the segment at index `at` that ends after `size` bytes. The result shares the original's file but not its index.
+    /// Builds a version of the segment at index `at` that ends after `size` bytes. The result
+    /// shares the original's file but not its index.
     fn build_truncated_segment(
         &self,
         view: &LogView,
@@ -295,8 +309,9 @@ impl PartitionLog {
         })
     }
 
-    /// Makes a truncation visible to readers, and posts the job that applies it to the files.
-    /// The truncated log ends at `end`. It consists of the `kept` segments and a new active segment with the base offset `base`.
+    /// Makes a truncation visible to readers, and posts the job that applies it to the files. The
+    /// truncated log ends at `end`. It consists of the `kept` segments and a new active segment
+    /// with the base offset `base`.
     fn publish_truncation(
         &mut self,
         base: Offset,
@@ -308,7 +323,8 @@ impl PartitionLog {
         sets_aside: bool,
     ) -> Result<(), TruncateError> {
         if let Some(cut) = &mut cut {
-            // The entries are a prefix of a valid index, so they ascend and closing the index cannot fail.
+            // The entries are a prefix of a valid index, so they ascend and closing the index
+            // cannot fail.
             let _ = cut.index.close();
             cut.segment.seal(cut.size, &cut.index);
         }
@@ -372,11 +388,13 @@ impl PartitionLog {
     }
 }
 
-/// Finds where to truncate a segment: just after the last batch that lies entirely below `target`, or at the segment's start if there is
-/// no such batch. Returns that point as a file position and as an offset.
+/// Finds where to truncate a segment: just after the last batch that lies entirely below `target`,
+/// or at the segment's start if there is no such batch. Returns that point as a file position and
+/// as an offset.
 ///
-/// The offset is the end of the last remaining batch, even if compaction has left a gap before the next batch. The truncation starts a new
-/// segment at this offset, and a gap between two segments would look like lost records.
+/// The offset is the end of the last remaining batch, even if compaction has left a gap before the
+/// next batch. The truncation starts a new segment at this offset, and a gap between two segments
+/// would look like lost records.
 fn find_truncation_point(
     expected: SegmentExpectations<'_>,
     target: Offset,
@@ -404,8 +422,8 @@ fn find_truncation_point(
     }
 }
 
-/// Adds a batch to an index that is being rebuilt. `indexed` is the last entry that the index had before the rebuild. A batch at or
-/// before that entry's position gets no new entry.
+/// Adds a batch to an index that is being rebuilt. `indexed` is the last entry that the index had
+/// before the rebuild. A batch at or before that entry's position gets no new entry.
 pub(crate) fn add_batch_to_index(
     index: &mut SegmentIndex,
     indexed: Option<OffsetEntry>,
@@ -425,19 +443,22 @@ pub(crate) fn add_batch_to_index(
 impl TruncationJob {
     fn run(mut self, directory: &Arc<Directory>, log: &Arc<LogShared>) {
         drop(self.outdated.take());
-        // The log may have been removed meanwhile, and its file names may now belong to another log.
+        // The log may have been removed meanwhile, and its file names may now belong to another
+        // log.
         if directory.is_offline() || log.is_closed() {
             return;
         }
-        // If an earlier job is waiting for a retry, this job must wait too. The truncated log may create files with the same names as
-        // before, and the earlier job would then act on the wrong files.
+        // If an earlier job is waiting for a retry, this job must wait too. The truncated log may
+        // create files with the same names as before, and the earlier job would then act on the
+        // wrong files.
         if log.has_job_awaiting_retry() {
             log.schedule_job_retry(move |directory, log| self.run(directory, log));
             return;
         }
         let cut = self.cut.take();
         if let Err(fault) = self.apply_to_files(directory, log, cut.as_ref()) {
-            // Repeating the job is safe, because the completed steps removed only files that the truncation must remove anyway.
+            // Repeating the job is safe, because the completed steps removed only files that the
+            // truncation must remove anyway.
             self.cut = cut;
             if fault.is_transient() {
                 log.schedule_job_retry(move |directory, log| self.run(directory, log));
@@ -534,7 +555,8 @@ impl TruncationJob {
     ) -> Result<(), Fault> {
         write_ahead::remove_log_entries(directory, log.key)?;
         if self.view.log_start == self.view.log_end {
-            // The log restarts empty. Delete any old producer snapshot at the new end offset, because it describes the discarded records.
+            // The log restarts empty. Delete any old producer snapshot at the new end offset,
+            // because it describes the discarded records.
             files::remove_snapshot(&log.home, self.view.log_end);
         }
         directory.journal.sync().map_err(Fault::Sync)?;

@@ -1,11 +1,13 @@
-//! Moves a log to another data directory of the same node. The copy is called a future log, like Kafka's future replica.
+//! Moves a log to another data directory of the same node. The copy is called a future log, like
+//! Kafka's future replica.
 //!
-//! - While the log is in use, repeated calls of [`FutureLog::catch_up`] copy its segments. A segment that was truncated or compacted since
-//!   the last call is copied again.
-//! - Once the log is closed, [`FutureLog::finish`] copies the rest and gives the copy the log's name. Both directories then hold the same
-//!   log, and a crash may leave both in place. The old log must be removed before the new one is written to.
-//! - An unfinished copy has a name that ends in `-future`, so the next start finds it. The move then resumes by comparing the copy with the
-//!   log, and rewrites only the chunks that differ.
+//! - While the log is in use, repeated calls of [`FutureLog::catch_up`] copy its segments. A
+//!   segment that was truncated or compacted since the last call is copied again.
+//! - Once the log is closed, [`FutureLog::finish`] copies the rest and gives the copy the log's
+//!   name. Both directories then hold the same log, and a crash may leave both in place. The old
+//!   log must be removed before the new one is written to.
+//! - An unfinished copy has a name that ends in `-future`, so the next start finds it. The move
+//!   then resumes by comparing the copy with the log, and rewrites only the chunks that differ.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,13 +30,15 @@ use crate::view::LogView;
 
 /// The number of bytes that a log move copies with one read and one write.
 const COPY_CHUNK_BYTES: u64 = 1 << 20;
-/// A segment's copy is synced each time it has grown by this many bytes. One sync of a whole segment could be mistaken for a hung disk.
+/// A segment's copy is synced each time it has grown by this many bytes. One sync of a whole
+/// segment could be mistaken for a hung disk.
 const SYNC_INTERVAL_BYTES: u64 = 16 << 20;
 /// An upper bound for the size of an index or a producer snapshot.
 const INDEX_OR_SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
-/// The callback that throttles the copying of a log. Its arguments are the size of the chunk just copied, in bytes, and the base offset of
-/// the segment being copied. The callback may sleep, and returns false to stop the copying.
+/// The callback that throttles the copying of a log. Its arguments are the size of the chunk just
+/// copied, in bytes, and the base offset of the segment being copied. The callback may sleep, and
+/// returns false to stop the copying.
 pub type Pace<'a> = &'a mut dyn FnMut(u64, Offset) -> bool;
 
 /// Why copying a log to another directory stopped.
@@ -43,16 +47,19 @@ pub enum MoveError {
     /// Disk space, file descriptors or memory ran out. Retry later.
     #[error("out of disk space, file descriptors or memory")]
     Shortage,
-    /// The target disk has too little free space. The copy must leave room for the logs that are already there.
+    /// The target disk has too little free space. The copy must leave room for the logs that are
+    /// already there.
     #[error("the log does not fit on the other disk")]
     NoRoom,
-    /// An older log in the target directory still has the subdirectory name that the copy needs. Retry later.
+    /// An older log in the target directory still has the subdirectory name that the copy needs.
+    /// Retry later.
     #[error("an earlier log of this name is still being removed")]
     NameTaken,
     /// The source or the target data directory is offline.
     #[error("a directory is offline")]
     Offline,
-    /// The log on disk no longer matches the `LogView` that the caller passed. Retry with a newer `LogView`.
+    /// The log on disk no longer matches the `LogView` that the caller passed. Retry with a newer
+    /// `LogView`.
     #[error("the log has changed while it was copied")]
     NotAsShown,
     /// The caller's `Pace` callback stopped the copy.
@@ -60,7 +67,8 @@ pub enum MoveError {
     Stopped,
 }
 
-/// An unfinished copy of a log in another data directory. The source log can stay in use while it is being copied.
+/// An unfinished copy of a log in another data directory. The source log can stay in use while it
+/// is being copied.
 #[derive(Debug)]
 pub struct FutureLog {
     key: LogKey,
@@ -73,16 +81,19 @@ pub struct FutureLog {
 /// The progress of copying one segment.
 #[derive(Debug)]
 struct SegmentCopyProgress {
-    /// The source segment. A strong reference would keep the segment's file from being shortened or closed.
+    /// The source segment. A strong reference would keep the segment's file from being shortened or
+    /// closed.
     of: Weak<Segment>,
     file: Arc<dyn File>,
     size: u64,
-    /// Whether the segment's indexes and producer snapshot have been copied. That happens once the segment is sealed.
+    /// Whether the segment's indexes and producer snapshot have been copied. That happens once the
+    /// segment is sealed.
     is_indexed: bool,
 }
 
 impl LogDir {
-    /// Starts copying a log from `from` to this directory, or resumes an interrupted copy. Returns `None` if `from` has no such log.
+    /// Starts copying a log from `from` to this directory, or resumes an interrupted copy. Returns
+    /// `None` if `from` has no such log.
     ///
     /// # Errors
     /// [`MoveError`].
@@ -94,7 +105,8 @@ impl LogDir {
         if to.is_offline() || from.directory.is_offline() {
             return Err(MoveError::Offline);
         }
-        // Free the subdirectory name that the copy will need. The log of a deleted topic with the same name may still be using it.
+        // Free the subdirectory name that the copy will need. The log of a deleted topic with the
+        // same name may still be using it.
         let catalog = Arc::clone(&self.catalog);
         let topic = Arc::clone(&state.topic);
         to.queue.push_exclusive_job(Box::new(move |to| {
@@ -120,8 +132,8 @@ impl LogDir {
         }))
     }
 
-    /// Creates the `-future` subdirectory for a log that is moving to this data directory, and returns its path. After a restart, the
-    /// subdirectory shows that the move is unfinished.
+    /// Creates the `-future` subdirectory for a log that is moving to this data directory, and
+    /// returns its path. After a restart, the subdirectory shows that the move is unfinished.
     ///
     /// # Errors
     /// [`MoveError`].
@@ -189,7 +201,8 @@ impl FutureLog {
         self.copied.values().map(|copied| copied.size).sum()
     }
 
-    /// Brings the copy up to date with `view`, a snapshot of the source log. Returns the number of bytes by which the copy advanced.
+    /// Brings the copy up to date with `view`, a snapshot of the source log. Returns the number of
+    /// bytes by which the copy advanced.
     ///
     /// # Errors
     /// [`MoveError`]. The bytes copied so far are kept.
@@ -262,7 +275,8 @@ impl FutureLog {
         })
     }
 
-    /// Copies a segment up to the position `size`, and syncs the copy. May skip a segment that was deleted or replaced meanwhile.
+    /// Copies a segment up to the position `size`, and syncs the copy. May skip a segment that was
+    /// deleted or replaced meanwhile.
     fn copy_segment_bytes(
         &self,
         segment: &Segment,
@@ -272,15 +286,18 @@ impl FutureLog {
     ) -> Result<(), MoveError> {
         let reading = |error| report_fault(&self.from, Fault::from_io_error(error));
         let writing = |error| report_fault(&self.to, Fault::from_io_error(error));
-        // Read from the segment's open file if it has one. Just after compaction, the path may still name the uncompacted file.
+        // Read from the segment's open file if it has one. Just after compaction, the path may
+        // still name the uncompacted file.
         let source = if let Some(file) = segment.descriptor_if_open() {
             file
         } else {
             let path = segment.path(FileKind::Log);
             match segment.home().fs.open(&path, OpenMode::Read) {
-                // Retention has deleted the segment since the view was taken, so the next view will not contain it.
+                // Retention has deleted the segment since the view was taken, so the next view will
+                // not contain it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-                // The segment has been replaced, for example by compaction. Skip it, because the path may already name the new file.
+                // The segment has been replaced, for example by compaction. Skip it, because the
+                // path may already name the new file.
                 Ok(_) if segment.has_stopped_using_index_files() => return Ok(()),
                 file => file.map_err(reading)?,
             }
@@ -293,7 +310,8 @@ impl FutureLog {
             let len = usize::try_from(bytes).unwrap_or(usize::MAX);
             chunk.resize(len, 0);
             if source.read_at(&mut chunk, copied.size).map_err(reading)? < len {
-                // The read was short, so the file has been shortened or replaced. Flag the segment for a check.
+                // The read was short, so the file has been shortened or replaced. Flag the segment
+                // for a check.
                 segment.report_suspected_damage(&"the file is shorter than the segment");
                 return Err(MoveError::NotAsShown);
             }
@@ -320,7 +338,8 @@ impl FutureLog {
         copied.file.set_modified(modified).map_err(writing)
     }
 
-    /// Checks that the target disk has room for `bytes`, plus a margin of twice its emergency space reserve (`ballast_bytes`).
+    /// Checks that the target disk has room for `bytes`, plus a margin of twice its emergency space
+    /// reserve (`ballast_bytes`).
     fn check_target_space(&self, bytes: u64) -> Result<(), MoveError> {
         let needed = bytes + 2 * self.to.ballast_bytes;
         let space = self.to.fs.space(&self.to.path);
@@ -330,7 +349,8 @@ impl FutureLog {
         Ok(())
     }
 
-    /// Copies a segment's indexes and the producer snapshot at its base offset. Skips missing or damaged files.
+    /// Copies a segment's indexes and the producer snapshot at its base offset. Skips missing or
+    /// damaged files.
     fn copy_indexes_and_snapshot(&self, segment: &Segment) -> Result<(), MoveError> {
         for kind in FileKind::ALL {
             if kind != FileKind::Log {
@@ -351,7 +371,8 @@ impl FutureLog {
             .read_verified(&kind.file_name(base), INDEX_OR_SNAPSHOT_BYTES_MAX);
         let copied = match read {
             Ok(bytes) => replace_small_file(&self.home, base, kind, &bytes),
-            // The source has no usable file. Remove any earlier copy, which would describe an older version of the segment.
+            // The source has no usable file. Remove any earlier copy, which would describe an older
+            // version of the segment.
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound || is_corruption_error(&error) =>
             {
@@ -363,11 +384,13 @@ impl FutureLog {
         copied.map_err(|fault| report_fault(&self.to, fault))
     }
 
-    /// Copies the rest of the closed log, and renames the copy's subdirectory to `<topic>-<partition>`. `view` must be the log's final
-    /// view. The copy is durable when this returns.
+    /// Copies the rest of the closed log, and renames the copy's subdirectory to
+    /// `<topic>-<partition>`. `view` must be the log's final view. The copy is durable when this
+    /// returns.
     ///
     /// # Errors
-    /// [`MoveError`]. The log stays in its old directory. The copy keeps its `-future` name, unless the target directory has failed.
+    /// [`MoveError`]. The log stays in its old directory. The copy keeps its `-future` name, unless
+    /// the target directory has failed.
     pub fn finish(mut self, view: &LogView) -> Result<(), MoveError> {
         self.catch_up(view, &mut |_, _| true)?;
         let has_all_of = |at| {
@@ -382,7 +405,8 @@ impl FutureLog {
         let last = last.filter(|_| (0..view.segments.len()).all(has_all_of));
         let last = last.ok_or(MoveError::NotAsShown)?;
         self.copy_indexes_and_snapshot(last)?;
-        // Also copy the producer snapshot at the log end offset, which is normally written when the log is closed.
+        // Also copy the producer snapshot at the log end offset, which is normally written when the
+        // log is closed.
         self.copy_index_or_snapshot(last.home(), view.log_end, FileKind::ProducerSnapshot)?;
         let state = self.from.journal.state(self.key);
         let state = state.ok_or(MoveError::NotAsShown)?;
@@ -428,12 +452,13 @@ impl FutureLog {
         if to.is_offline() {
             return Err(MoveError::Offline);
         }
-        // If this log was in the target directory once before, the removal of its record from that directory's journal may not be durable
-        // yet. Sync it now. Otherwise a crash could bring the old record back, and recovery would apply its log end offset to the copy.
+        // If this log was in the target directory once before, the removal of its record from that
+        // directory's journal may not be durable yet. Sync it now. Otherwise a crash could bring
+        // the old record back, and recovery would apply its log end offset to the copy.
         let synced = to.journal.sync_removals();
         synced.map_err(|error| report_fault(to, Fault::Sync(error)))?;
-        // If the source log is in doubt, mark the copy too. This must precede the rename, because after a crash
-        // the renamed copy would be used as the log.
+        // If the source log is in doubt, mark the copy too. This must precede the rename, because
+        // after a crash the renamed copy would be used as the log.
         if self.from.doubts.contains(self.key) {
             let marked = to.doubts.mark_in_doubt([self.key]);
             marked.map_err(|fault| report_fault(to, fault))?;
@@ -461,8 +486,8 @@ impl FutureLog {
                 .map_err(Fault::from_io_error)
         });
         if let Err(fault) = noted {
-            // The copy could not be added to the directory's journal, so undo the rename. The copy may have a regular log's name,
-            // `<topic>-<partition>`, only if the journal lists it.
+            // The copy could not be added to the directory's journal, so undo the rename. The copy
+            // may have a regular log's name, `<topic>-<partition>`, only if the journal lists it.
             let undone = to.fs.rename(&path, &self.home.dir);
             undone.map_err(|error| report_fault(to, Fault::from_io_error(error)))?;
             return Err(report_fault(to, fault));
@@ -472,7 +497,8 @@ impl FutureLog {
         if let Some(end) = self.from.first_dirty_offsets.get(self.key) {
             to.first_dirty_offsets
                 .set_offset_if_valid(self.key, end, || true);
-            // Ignore a temporary error. The cleaner writes its checkpoint again later, and a lost checkpoint only repeats some cleaning.
+            // Ignore a temporary error. The cleaner writes its checkpoint again later, and a lost
+            // checkpoint only repeats some cleaning.
             if let Err(fault) = to.first_dirty_offsets.write(to)
                 && report_fault(to, fault) == MoveError::Offline
             {

@@ -1,6 +1,8 @@
-//! The identity of a data directory: the directory id, the node id and the cluster id. They are stored in Kafka's `meta.properties` format.
+//! The identity of a data directory: the directory id, the node id and the cluster id. They are
+//! stored in Kafka's `meta.properties` format.
 //!
-//! - A directory gets its identity at its first start, and keeps it. The cluster id is added once it is known.
+//! - A directory gets its identity at its first start, and keeps it. The cluster id is added once
+//!   it is known.
 //! - Unknown keys in the file are preserved.
 //! - A damaged or missing `meta.properties` is restored from its backup copy.
 
@@ -121,7 +123,8 @@ impl Identity {
         Ok(properties)
     }
 
-    /// Reads `meta.properties`, and creates or completes the file if necessary. `new_id` becomes the directory id if the file has none.
+    /// Reads `meta.properties`, and creates or completes the file if necessary. `new_id` becomes
+    /// the directory id if the file has none.
     pub(super) fn load_or_create(
         fs: &dyn Fs,
         dir: &Path,
@@ -138,7 +141,8 @@ impl Identity {
         properties.node_id = Some(node_id);
         properties.directory_id = Some(id);
         match stored.write_if_outdated(fs, dir, &properties) {
-            // Ignore a full disk if the node id and the directory id were already stored. The next startup tries the write again.
+            // Ignore a full disk if the node id and the directory id were already stored. The next
+            // startup tries the write again.
             Err(error)
                 if is_complete
                     && matches!(
@@ -169,10 +173,12 @@ impl LogDir {
         self.identity.lock().cluster_id.clone()
     }
 
-    /// Durably stores `cluster_id` in `meta.properties`. Blocks for a sync if the file had no cluster id yet.
+    /// Durably stores `cluster_id` in `meta.properties`. Blocks for a sync if the file had no
+    /// cluster id yet.
     ///
     /// # Errors
-    /// [`IdentityError::ForeignCluster`] if the directory belongs to another cluster, or `IdentityError::Io` if the write fails.
+    /// [`IdentityError::ForeignCluster`] if the directory belongs to another cluster, or
+    /// `IdentityError::Io` if the write fails.
     pub fn bind_to_cluster(&self, cluster_id: &str) -> Result<(), IdentityError> {
         let path = self.directory.path.clone();
         let mut properties = self.identity.lock();
@@ -198,13 +204,15 @@ impl LogDir {
         self.identity.lock().other.get(key).cloned()
     }
 
-    /// Reads the `meta.properties` of `dir` without locking or changing the directory. Returns `None` on any error.
+    /// Reads the `meta.properties` of `dir` without locking or changing the directory. Returns
+    /// `None` on any error.
     pub fn peek(fs: &dyn Fs, dir: &Path) -> Option<MetaProperties> {
         let stored = MetaPropertiesAndBackup::read(fs, dir).ok()?;
         MetaProperties::decode(&stored.recover_contents_if_damaged().or(stored.file)?).ok()
     }
 
-    /// Durably sets an extra key in `meta.properties`. Blocks for a sync, unless the key already has this value.
+    /// Durably sets an extra key in `meta.properties`. Blocks for a sync, unless the key already
+    /// has this value.
     ///
     /// # Errors
     /// [`IdentityError::Io`].

@@ -8,14 +8,16 @@ use crate::journal::LogKey;
 pub(crate) const LOCK_FILE: &str = ".lock";
 /// The suffix of a log's directory that is waiting to be deleted.
 pub(super) const DELETE_SUFFIX: &str = "-delete";
-/// The suffix of a log's directory that the node no longer uses, but keeps for an operator to inspect.
+/// The suffix of a log's directory that the node no longer uses, but keeps for an operator to
+/// inspect.
 pub(super) const STRAY_SUFFIX: &str = "-stray";
 /// The suffix of the unfinished copy of a log that is moving here from another data directory.
 pub(super) const FUTURE_SUFFIX: &str = "-future";
 
 /// The longest file name that common file systems accept.
 const NAME_BYTES_MAX: usize = 255;
-/// A topic name is cut to this length in `<topic>~<topic id>-<partition>`, so that the directory name fits `NAME_BYTES_MAX`.
+/// A topic name is cut to this length in `<topic>~<topic id>-<partition>`, so that the directory
+/// name fits `NAME_BYTES_MAX`.
 const TOPIC_BYTES_BEFORE_ID_SUFFIX_MAX: usize = 200;
 
 /// The name of a log's subdirectory: `<topic>-<partition>`.
@@ -31,8 +33,8 @@ pub(crate) fn parse_log_dir_name(name: &str) -> Option<(&str, u32)> {
     (!topic.is_empty()).then_some((topic, partition))
 }
 
-/// Builds the directory name `<topic>-<partition>.<topic id><suffix>` for a deleted, stray or future log. The topic's name is
-/// shortened if the result would be too long for a file name.
+/// Builds the directory name `<topic>-<partition>.<topic id><suffix>` for a deleted, stray or
+/// future log. The topic's name is shortened if the result would be too long for a file name.
 pub(super) fn suffixed_dir_name(topic: &str, key: LogKey, suffix: &str) -> String {
     let tail = format!("-{}.{}{suffix}", key.partition, key.log.uuid().simple());
     let room = NAME_BYTES_MAX.saturating_sub(tail.len());
@@ -44,21 +46,22 @@ pub(super) fn suffixed_dir_name(topic: &str, key: LogKey, suffix: &str) -> Strin
     format!("{topic}{tail}")
 }
 
-/// Builds the substitute topic name `<topic>~<topic id>`, for a log whose directory name is needed by another log.
-/// The substitute cannot clash with a real topic, because topic names cannot contain `~`.
+/// Builds the substitute topic name `<topic>~<topic id>`, for a log whose directory name is needed
+/// by another log. The substitute cannot clash with a real topic, because topic names cannot
+/// contain `~`.
 pub(super) fn topic_name_with_id_suffix(topic: &str, log: LogId) -> String {
     let (topic, _) = topic.split_at(topic.floor_char_boundary(TOPIC_BYTES_BEFORE_ID_SUFFIX_MAX));
     format!("{topic}~{}", log.uuid().simple())
 }
 
-/// Strips the suffix from a name of the form `<topic>~<topic id>`, which a log gets if another log needs its directory name. Returns any
-/// other name unchanged.
+/// Strips the suffix from a name of the form `<topic>~<topic id>`, which a log gets if another log
+/// needs its directory name. Returns any other name unchanged.
 pub(super) fn strip_topic_id_suffix(topic: &str) -> &str {
     topic.split_once('~').map_or(topic, |(name, _)| name)
 }
 
-/// The name that a `-stray` directory had before it was renamed, or `None` for any other directory. A numbered suffix such as
-/// `-stray.2` is accepted too.
+/// The name that a `-stray` directory had before it was renamed, or `None` for any other directory.
+/// A numbered suffix such as `-stray.2` is accepted too.
 pub(super) fn original_name_of_stray(name: &str) -> Option<&str> {
     let (renamed, number) = name.rsplit_once(STRAY_SUFFIX)?;
     let is_last = number.is_empty() || number.strip_prefix('.')?.parse::<u32>().is_ok();
@@ -71,7 +74,8 @@ pub(super) fn is_suffixed_dir_name(name: &str, suffix: &str) -> bool {
     parse_suffixed_dir_name(name, suffix).is_some()
 }
 
-/// Extracts the topic id and the partition from a name of the form `<topic>-<partition>.<topic id><suffix>`.
+/// Extracts the topic id and the partition from a name of the form
+/// `<topic>-<partition>.<topic id><suffix>`.
 pub(super) fn parse_suffixed_dir_name(name: &str, suffix: &str) -> Option<LogKey> {
     let (log, id) = name.strip_suffix(suffix)?.rsplit_once('.')?;
     let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');

@@ -19,15 +19,17 @@ use crate::log::{InitialState, LoadedLog, LogShared, PartitionLog, aside};
 use crate::partition_metadata;
 use crate::recovery::{self, LogContext, OpenError};
 
-/// Opening one log is assumed to cost at most this many bytes of I/O. The I/O thread opens several logs in parallel, and limits
-/// their total estimated cost, because flushes wait until all of them are open.
+/// Opening one log is assumed to cost at most this many bytes of I/O. The I/O thread opens several
+/// logs in parallel, and limits their total estimated cost, because flushes wait until all of them
+/// are open.
 const ESTIMATED_IO_BYTES_PER_OPEN_MAX: u64 = 2 << 20;
 
 /// A loaded log: its location, its state in the journal, and the state read from its files.
 type LoadedLogWithContext = (LogContext, LogState, LoadedLog);
 
 impl LogDir {
-    /// Opens an existing log. `done` runs on the I/O thread, or at once on the calling thread if the queue refuses the request.
+    /// Opens an existing log. `done` runs on the I/O thread, or at once on the calling thread if
+    /// the queue refuses the request.
     pub fn open(&self, key: LogKey, config: SharedLogConfig, done: OpenDone) {
         let catalog = Arc::clone(&self.catalog);
         let answer = OpenCallback::new(done);
@@ -36,8 +38,9 @@ impl LogDir {
         self.submit_open_job(QueuedJob::Alone(job), &answer);
     }
 
-    /// Opens a log, and creates it first if it does not exist. The topic id is durable before `done` is called. The log's subdirectory is
-    /// named after `topic`. A closed log that occupies this name, such as the log of a deleted topic, is renamed first.
+    /// Opens a log, and creates it first if it does not exist. The topic id is durable before
+    /// `done` is called. The log's subdirectory is named after `topic`. A closed log that occupies
+    /// this name, such as the log of a deleted topic, is renamed first.
     pub fn create(&self, key: LogKey, topic: &str, config: SharedLogConfig, done: OpenDone) {
         let catalog = Arc::clone(&self.catalog);
         let topic = Arc::<str>::from(topic);
@@ -89,8 +92,8 @@ impl LogDir {
     }
 }
 
-/// The callback that receives the result of opening a log. Normally the queued job calls it. The job's submitter keeps a clone, so that it
-/// can report an error if the queue refuses the job.
+/// The callback that receives the result of opening a log. Normally the queued job calls it. The
+/// job's submitter keeps a clone, so that it can report an error if the queue refuses the job.
 #[derive(Clone)]
 struct OpenCallback(Arc<Mutex<Option<OpenDone>>>);
 
@@ -109,7 +112,8 @@ impl OpenCallback {
         }
     }
 
-    /// Builds a job that runs `work` and passes the result to this callback. In an offline directory, the job passes an error instead.
+    /// Builds a job that runs `work` and passes the result to this callback. In an offline
+    /// directory, the job passes an error instead.
     fn build_open_job(
         &self,
         work: impl FnOnce(&Arc<Directory>) -> Result<PartitionLog, OpenError> + Send + 'static,
@@ -142,7 +146,8 @@ fn open_or_create_log(
             create_on_disk(directory, key, topic)?;
         }
         Some(state) if state.topic != *topic => {
-            // The subdirectory must be renamed before the log is opened, but that is impossible until the log's recovery has finished.
+            // The subdirectory must be renamed before the log is opened, but that is impossible
+            // until the log's recovery has finished.
             if matches!(catalog.status(key), LogStatus::Unrecovered) {
                 return Err(OpenError::Unrecovered);
             }
@@ -153,8 +158,9 @@ fn open_or_create_log(
     open_log(directory, catalog, key, config)
 }
 
-/// Loads a log, and creates it first if it is new. Returns `None` if that may require renaming a subdirectory, or if the data directory
-/// is offline. Because it renames nothing, this affects no other log and may run in parallel with other logs' jobs.
+/// Loads a log, and creates it first if it is new. Returns `None` if that may require renaming a
+/// subdirectory, or if the data directory is offline. Because it renames nothing, this affects no
+/// other log and may run in parallel with other logs' jobs.
 fn load_or_create_without_renaming(
     directory: &Arc<Directory>,
     catalog: &Catalog,
@@ -190,7 +196,8 @@ fn create_if_name_is_free(
     }
 }
 
-/// Reports an error to the directory if it concerns the disk or a resource limit. Damage to a single log does not affect the directory.
+/// Reports an error to the directory if it concerns the disk or a resource limit. Damage to a
+/// single log does not affect the directory.
 pub(super) fn report_disk_or_resource_error(directory: &Directory, error: &OpenError) {
     match error {
         OpenError::DiskFull => directory.mark_disk_full(),
@@ -200,14 +207,16 @@ pub(super) fn report_disk_or_resource_error(directory: &Directory, error: &OpenE
     }
 }
 
-/// Creates the directory of a new log. The journal record is written last, so that every log in the journal exists on disk.
+/// Creates the directory of a new log. The journal record is written last, so that every log in the
+/// journal exists on disk.
 fn create_on_disk(
     directory: &Arc<Directory>,
     key: LogKey,
     topic: &Arc<str>,
 ) -> Result<(), OpenError> {
-    // This data directory may have held an earlier log of the same partition. Make that log's removal from the journal durable.
-    // Otherwise a crash could bring back its journal record, and recovery would apply the old log end offset to the new log.
+    // This data directory may have held an earlier log of the same partition. Make that log's
+    // removal from the journal durable. Otherwise a crash could bring back its journal record, and
+    // recovery would apply the old log end offset to the new log.
     directory.journal.sync_removals().map_err(Fault::Sync)?;
     let name = names::log_dir_name(topic, key.partition);
     let dir = directory.path.join(&name);
@@ -217,7 +226,8 @@ fn create_on_disk(
         .map_err(Fault::from_io_error)?;
     match recovery::read_topic_id(&*directory.fs, &dir)? {
         Some(log) if log != key.log => {
-            // The topic was deleted and recreated, and the old log's directory has not been renamed yet.
+            // The topic was deleted and recreated, and the old log's directory has not been renamed
+            // yet.
             let owner = LogKey {
                 log,
                 partition: key.partition,
@@ -314,7 +324,8 @@ pub(super) fn is_log_damage(error: &OpenError) -> bool {
     )
 }
 
-/// Loads a log. If its files are damaged or do not match the journal, recovers the log and tries again.
+/// Loads a log. If its files are damaged or do not match the journal, recovers the log and tries
+/// again.
 fn load_with_recovery(
     directory: &Arc<Directory>,
     catalog: &Catalog,
@@ -322,19 +333,22 @@ fn load_with_recovery(
     config: &SharedLogConfig,
 ) -> Result<LoadedLogWithContext, OpenError> {
     let mut state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
-    // A closed log can still be marked dirty, for example if it was closed with an I/O retry pending. Recover it as after a crash.
+    // A closed log can still be marked dirty, for example if it was closed with an I/O retry
+    // pending. Recover it as after a crash.
     if state.is_dirty {
         state = recover_log(directory, catalog, key, config, &[])?;
     }
     let name = names::log_dir_name(&state.topic, key.partition);
     let mut tried = BTreeSet::new();
     loop {
-        // Build a new context for each attempt, so that it reads the checksums that recovery has just written.
+        // Build a new context for each attempt, so that it reads the checksums that recovery has
+        // just written.
         let context = LogContext::new(directory, key, &name, Arc::clone(config));
         let error = match recovery::load(&context, &state) {
             Ok(Some(found)) => {
-                // The files match the journal, so cancel any pending warning that this log has lost records. Otherwise the log's next
-                // recovery scan would issue the warning, with the wrong offset if the log has grown by then.
+                // The files match the journal, so cancel any pending warning that this log has lost
+                // records. Otherwise the log's next recovery scan would issue the warning, with the
+                // wrong offset if the log has grown by then.
                 directory.doubts.take_loss_warning(key);
                 return Ok((context, state, found));
             }
@@ -366,8 +380,8 @@ pub(super) fn load_partition_log(
     )
 }
 
-/// Builds the `PartitionLog` for a loaded log. This may write the cleaner checkpoint that all logs share. So do not call it from
-/// `LogJob::work`, which may change only its own log's subdirectory.
+/// Builds the `PartitionLog` for a loaded log. This may write the cleaner checkpoint that all logs
+/// share. So do not call it from `LogJob::work`, which may change only its own log's subdirectory.
 fn build_partition_log(
     directory: &Arc<Directory>,
     loaded: LoadedLogWithContext,
@@ -375,8 +389,8 @@ fn build_partition_log(
     let (context, state, mut found) = loaded;
     let key = context.key;
     let config = &context.config;
-    // The `.aside` files preserve damaged segments and truncated records. Keep them while the log has missing offsets (holes), because
-    // they may hold the last copy of those records.
+    // The `.aside` files preserve damaged segments and truncated records. Keep them while the log
+    // has missing offsets (holes), because they may hold the last copy of those records.
     if found.view().holes().next().is_none() {
         aside::schedule_deletion(
             directory,
@@ -384,7 +398,8 @@ fn build_partition_log(
             std::mem::take(&mut found.set_aside),
         );
     }
-    // A crash during a truncation can leave the cleaner's checkpoint above the log end. Correct it now, before the log grows past it.
+    // A crash during a truncation can leave the cleaner's checkpoint above the log end. Correct it
+    // now, before the log grows past it.
     directory
         .first_dirty_offsets
         .cap_offset_at(key, found.log_end);

@@ -1,7 +1,8 @@
 //! Reconciles the journal with the logs that are on the disk, at startup.
 //!
-//! Invariant S11: no log is deleted or shortened because its journal record is missing. If the journal is lost or damaged, the log start
-//! is derived from the log's files, and a recovery scan finds the log end.
+//! Invariant S11: no log is deleted or shortened because its journal record is missing. If the
+//! journal is lost or damaged, the log start is derived from the log's files, and a recovery scan
+//! finds the log end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,10 +17,12 @@ use crate::journal::{FILE_NAME, LogKey, LogState};
 use crate::recovery::{OpenError, epochs, ids_differ_in_one_character, read_topic_id};
 use crate::segment::{FileKind, SegmentDir};
 
-/// The size limit for reading a checkpoint file. It allows for about a million logs with the longest topic names.
+/// The size limit for reading a checkpoint file. It allows for about a million logs with the
+/// longest topic names.
 const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
 
-/// The offsets in the Kafka-format checkpoint files. They are used to rebuild a journal that is found damaged after a clean shutdown.
+/// The offsets in the Kafka-format checkpoint files. They are used to rebuild a journal that is
+/// found damaged after a clean shutdown.
 #[derive(Default)]
 struct Checkpoints {
     starts: BTreeMap<LogName, Offset>,
@@ -43,14 +46,14 @@ pub(super) fn reconcile_journal(
         if was_clean {
             tracing::error!(path = %path.display(), "the partition journal is damaged: it is rebuilt from the logs, which are scanned");
         } else {
-            // This is only a warning, because the disk may be healthy: in a power failure, a later page of the journal can reach the disk
-            // while an earlier page does not.
+            // This is only a warning, because the disk may be healthy: in a power failure, a later
+            // page of the journal can reach the disk while an earlier page does not.
             tracing::warn!(path = %path.display(), "the partition journal has unreadable records, \
                 after a power failure or a fault of the disk: it is rebuilt from the logs, which \
                 are scanned");
         }
-        // Do not truncate the damaged journal; `compact` rewrites it below. If the node crashes before that, the next startup still sees
-        // the damage and repeats the rebuild.
+        // Do not truncate the damaged journal; `compact` rewrites it below. If the node crashes
+        // before that, the next startup still sees the damage and repeats the rebuild.
         false
     } else {
         journal.remove_torn_tail()?
@@ -93,7 +96,8 @@ fn logs_by_dir_name(directory: &Directory) -> BTreeMap<String, BTreeSet<LogKey>>
     known
 }
 
-/// Updates the journal for logs' subdirectories whose rename was not recorded because of a crash. Returns true if it found such a directory.
+/// Updates the journal for logs' subdirectories whose rename was not recorded because of a crash.
+/// Returns true if it found such a directory.
 fn add_unrecorded_renames_to_journal(
     directory: &Directory,
     entries: &[DirEntry],
@@ -118,8 +122,8 @@ fn add_unrecorded_renames_to_journal(
         if entries.iter().all(|entry| entry.name != old)
             || dir_has_other_topic_id(directory, &old, &BTreeSet::from([key]))
         {
-            // Sync the rename before recording it. If the previous process was killed right after renaming, the rename may not be durable
-            // yet.
+            // Sync the rename before recording it. If the previous process was killed right after
+            // renaming, the rename may not be durable yet.
             directory.fs.sync_dir(&directory.path)?;
             let topic = Arc::from(topic);
             directory.journal.put(key, LogState { topic, ..state })?;
@@ -129,8 +133,9 @@ fn add_unrecorded_renames_to_journal(
     Ok(has_found)
 }
 
-/// Whether the topic id stored in the subdirectory `name` matches none of `keys`, the logs that the journal lists under that name. This
-/// happens if a topic was recreated and the journal lost that change.
+/// Whether the topic id stored in the subdirectory `name` matches none of `keys`, the logs that the
+/// journal lists under that name. This happens if a topic was recreated and the journal lost that
+/// change.
 fn dir_has_other_topic_id(directory: &Directory, name: &str, keys: &BTreeSet<LogKey>) -> bool {
     let found = read_topic_id(&*directory.fs, &directory.path.join(name));
     let is_other = |log| {
@@ -140,8 +145,9 @@ fn dir_has_other_topic_id(directory: &Directory, name: &str, keys: &BTreeSet<Log
     found.is_ok_and(|log| log.is_some_and(is_other))
 }
 
-/// Builds a journal record from the files in the subdirectory `name`. `keys` are the logs that the journal lists under this name.
-/// An unusable subdirectory gets no record: it is either ignored or renamed with the suffix `-stray`.
+/// Builds a journal record from the files in the subdirectory `name`. `keys` are the logs that the
+/// journal lists under this name. An unusable subdirectory gets no record: it is either ignored or
+/// renamed with the suffix `-stray`.
 fn rebuild_journal_record(
     directory: &Arc<Directory>,
     name: &str,
@@ -160,7 +166,8 @@ fn rebuild_journal_record(
             .find(|key| ids_differ_in_one_character(log, key.log))
             .or(Some(LogKey { log, partition })),
         Err(OpenError::DamagedMetadata(_)) if is_unknown => {
-            // The log cannot be identified without its topic id. Rename its directory, so that the partition can create a new log.
+            // The log cannot be identified without its topic id. Rename its directory, so that the
+            // partition can create a new log.
             tracing::error!(dir = %dir.display(), "setting aside a log whose partition.metadata is \
                 damaged and that the journal does not know");
             let log = LogId::new(uuid::Uuid::nil());
@@ -170,8 +177,8 @@ fn rebuild_journal_record(
         Ok(None) | Err(_) => keys.next(),
     };
     let Some(key) = key else {
-        // The directory's topic id is unknown. A log writes that id to `partition.metadata` before its first record, so this directory has
-        // probably never held any records.
+        // The directory's topic id is unknown. A log writes that id to `partition.metadata` before
+        // its first record, so this directory has probably never held any records.
         tracing::warn!(dir = %dir.display(), "ignoring a directory that is named like a partition, \
             but is not in the partition journal and has no readable partition.metadata. A crash \
             during a partition's creation can leave one behind; you can delete it if it holds no \
@@ -191,9 +198,10 @@ fn rebuild_journal_record(
     let home = SegmentDir::new(Arc::clone(&directory.fs), dir.clone());
     let was_retained = || epochs::infer_log_start(&home, first).is_ok_and(|start| start.is_some());
     if first > Offset::ZERO && directory.journal.was_intact_at_start() && !was_retained() {
-        // The log's first segments are missing. Retention is an unlikely cause, because it runs only on logs that the journal lists.
-        // A power failure has probably lost them. Rename the log's directory to `-stray` instead of adding the log to the journal,
-        // which would make the loss look like retention.
+        // The log's first segments are missing. Retention is an unlikely cause, because it runs
+        // only on logs that the journal lists. A power failure has probably lost them. Rename the
+        // log's directory to `-stray` instead of adding the log to the journal, which would make
+        // the loss look like retention.
         tracing::error!(dir = %dir.display(), start = %first, "setting a log aside, because its \
             first segments are missing; a power failure probably lost them before they were \
             synced");
@@ -207,8 +215,9 @@ fn rebuild_journal_record(
         topic: topic.to_owned(),
         partition,
     };
-    // Raise the log start offset to the first existing segment, unless a crash may have lost earlier segments. After such a loss, the
-    // other replicas could adopt the raised offset and delete their own copies of the lost records.
+    // Raise the log start offset to the first existing segment, unless a crash may have lost
+    // earlier segments. After such a loss, the other replicas could adopt the raised offset and
+    // delete their own copies of the lost records.
     let may_lack_beginning = !was_clean && !was_retained();
     let deleted_below = if may_lack_beginning {
         Offset::ZERO
@@ -218,8 +227,9 @@ fn rebuild_journal_record(
     let log_start = deleted_below
         .max(of_old(|old| old.log_start))
         .max(checkpoints.starts.get(&line).copied().unwrap_or_default());
-    // The journal may have lost the record of a truncation, which would make the old recovery point too high. A truncation starts a new
-    // segment, so cap the old recovery point at the last segment's base offset.
+    // The journal may have lost the record of a truncation, which would make the old recovery point
+    // too high. A truncation starts a new segment, so cap the old recovery point at the last
+    // segment's base offset.
     let synced = checkpoints
         .recovery_points
         .get(&line)

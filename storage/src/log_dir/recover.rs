@@ -1,6 +1,8 @@
-//! Scans the dirty logs after an unclean stop. The scans run on their own threads, while the clean logs are already served.
+//! Scans the dirty logs after an unclean stop. The scans run on their own threads, while the clean
+//! logs are already served.
 //!
-//! A scan that runs out of disk space, descriptors or memory is retried later. The log stays unrecovered until then.
+//! A scan that runs out of disk space, descriptors or memory is retried later. The log stays
+//! unrecovered until then.
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,11 +24,13 @@ use crate::segment::FileKind;
 use crate::time::MonoMillis;
 use crate::write_ahead;
 
-/// After a recovery scan finds that a log may have lost its last records, `uncertain_ends` reports the log for this long. A time limit
-/// is needed because no later event can show that nothing was lost.
+/// After a recovery scan finds that a log may have lost its last records, `uncertain_ends` reports
+/// the log for this long. A time limit is needed because no later event can show that nothing was
+/// lost.
 const DOUBT_REPORT_DURATION: Duration = Duration::from_hours(24);
 
-/// Records that a log may have lost its last records, even synced ones. `offset` is the log end that the recovery scan found.
+/// Records that a log may have lost its last records, even synced ones. `offset` is the log end
+/// that the recovery scan found.
 #[derive(Debug)]
 pub(super) struct LogEndInDoubt {
     offset: Offset,
@@ -36,8 +40,8 @@ pub(super) struct LogEndInDoubt {
 /// The logs that are still to be scanned.
 type PendingScans = Mutex<VecDeque<LogKey>>;
 
-/// Takes the next logs for recovery to scan: either one large log, or several small ones. Small logs are scanned in parallel,
-/// because their scans spend most of their time waiting for syncs.
+/// Takes the next logs for recovery to scan: either one large log, or several small ones. Small
+/// logs are scanned in parallel, because their scans spend most of their time waiting for syncs.
 fn take_next_logs_to_scan(directory: &Directory, pending: &PendingScans) -> Option<Vec<LogKey>> {
     let mut pending = pending.lock();
     let mut load = SyncGroupSize::default();
@@ -48,7 +52,8 @@ fn take_next_logs_to_scan(directory: &Directory, pending: &PendingScans) -> Opti
     Some(std::iter::from_fn(next).collect::<Vec<_>>()).filter(|group| !group.is_empty())
 }
 
-/// The file size of the segment that the journal lists as active. The size estimates how much a recovery scan must read and sync.
+/// The file size of the segment that the journal lists as active. The size estimates how much a
+/// recovery scan must read and sync.
 fn active_segment_size(directory: &Directory, key: LogKey) -> Option<u64> {
     let state = directory.journal.state(key)?;
     let dir = directory
@@ -65,8 +70,8 @@ fn active_segment_size(directory: &Directory, key: LogKey) -> Option<u64> {
 }
 
 impl LogDir {
-    /// The logs that may have lost their last records, according to recovery scans in the past 24 hours. Each comes with the first
-    /// offset that may be lost.
+    /// The logs that may have lost their last records, according to recovery scans in the past 24
+    /// hours. Each comes with the first offset that may be lost.
     pub fn uncertain_ends(&self) -> Vec<(LogKey, Offset)> {
         let now = self.directory.now();
         let mut ends = self.catalog.uncertain_ends.lock();
@@ -74,8 +79,8 @@ impl LogDir {
         ends.iter().map(|(key, end)| (*key, end.offset)).collect()
     }
 
-    /// Starts scanning every unrecovered log. A [`LogEvent`] reports the outcome of each scan. If `tuning.threads` is 0, the scans run on
-    /// the calling thread.
+    /// Starts scanning every unrecovered log. A [`LogEvent`] reports the outcome of each scan. If
+    /// `tuning.threads` is 0, the scans run on the calling thread.
     ///
     /// # Errors
     /// A thread could not be spawned.
@@ -144,8 +149,8 @@ fn run_recovery_scan(
     key: LogKey,
     config: &SharedLogConfig,
 ) {
-    // The log may have been removed, or even recreated, since this scan was queued. Lock it against removal, then check that it still
-    // needs the scan.
+    // The log may have been removed, or even recreated, since this scan was queued. Lock it against
+    // removal, then check that it still needs the scan.
     let Some(_claim) = catalog.try_lock_log_files(key) else {
         return;
     };
@@ -173,8 +178,9 @@ fn run_recovery_scan(
     directory.events.partition(key, event);
 }
 
-/// Called after a log's recovery scan. If the log may have lost records and that has not been reported yet, writes a warning. It then also
-/// stores the log end offset, from which records may be missing, for `uncertain_ends`.
+/// Called after a log's recovery scan. If the log may have lost records and that has not been
+/// reported yet, writes a warning. It then also stores the log end offset, from which records may
+/// be missing, for `uncertain_ends`.
 fn report_pending_loss_warning(
     directory: &Directory,
     catalog: &Catalog,
@@ -219,7 +225,8 @@ pub(super) fn schedule_recovery_scan(
     });
 }
 
-/// Recovers a closed log, and records the result in the journal. `suspects` are the base offsets of segments that have failed a check.
+/// Recovers a closed log, and records the result in the journal. `suspects` are the base offsets of
+/// segments that have failed a check.
 pub(super) fn recover_log(
     directory: &Arc<Directory>,
     catalog: &Catalog,
@@ -227,7 +234,8 @@ pub(super) fn recover_log(
     config: &SharedLogConfig,
     suspects: &[Offset],
 ) -> Result<LogState, OpenError> {
-    // Remove this log's entries from the write-ahead log. It can still have entries if a temporary error prevented a clean close.
+    // Remove this log's entries from the write-ahead log. It can still have entries if a temporary
+    // error prevented a clean close.
     write_ahead::remove_log_entries(directory, key)?;
     let state = directory.journal.state(key).ok_or(OpenError::Unknown)?;
     let name = names::log_dir_name(&state.topic, key.partition);

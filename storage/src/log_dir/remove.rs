@@ -1,10 +1,12 @@
-//! Removes logs from a data directory. A removed log is either deleted, or kept in a subdirectory whose name ends in `-stray`.
+//! Removes logs from a data directory. A removed log is either deleted, or kept in a subdirectory
+//! whose name ends in `-stray`.
 //!
-//! - A removal takes effect when the log's subdirectory is renamed, even if the process exits right afterwards. The files are deleted
-//!   later.
+//! - A removal takes effect when the log's subdirectory is renamed, even if the process exits right
+//!   afterwards. The files are deleted later.
 //! - If the log is being scanned, the removal waits for the scan.
-//! - A removal that runs out of disk space or descriptors is retried until it succeeds, and the log cannot be opened meanwhile. If a
-//!   recreated topic has taken the old name by then, the retry leaves that new log alone.
+//! - A removal that runs out of disk space or descriptors is retried until it succeeds, and the log
+//!   cannot be opened meanwhile. If a recreated topic has taken the old name by then, the retry
+//!   leaves that new log alone.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,8 +37,8 @@ pub enum RemoveError {
 }
 
 impl LogDir {
-    /// Makes the I/O thread call `found` with the journal's record of a log. `found` is not called if the log is unknown or being
-    /// removed, or if the directory is offline.
+    /// Makes the I/O thread call `found` with the journal's record of a log. `found` is not called
+    /// if the log is unknown or being removed, or if the directory is offline.
     pub fn look_up(&self, key: LogKey, found: Done<LogState>) {
         let catalog = Arc::clone(&self.catalog);
         self.directory
@@ -52,7 +54,8 @@ impl LogDir {
             }));
     }
 
-    /// Removes a log, and deletes its files after `delay`. If the log is open, pass its writer as `log`. Removing an unknown log succeeds.
+    /// Removes a log, and deletes its files after `delay`. If the log is open, pass its writer as
+    /// `log`. Removing an unknown log succeeds.
     pub fn delete(
         &self,
         key: LogKey,
@@ -63,8 +66,8 @@ impl LogDir {
         self.queue_removal(key, log, Some(delay), done);
     }
 
-    /// Deletes a log's files without the usual delay, once the log is closed. Also deletes the log's `-stray` directories.
-    /// An unknown log is not an error.
+    /// Deletes a log's files without the usual delay, once the log is closed. Also deletes the
+    /// log's `-stray` directories. An unknown log is not an error.
     pub fn purge(&self, key: LogKey) {
         self.schedule_deletion_of_stray_dirs(key);
         let catalog = Arc::clone(&self.catalog);
@@ -104,8 +107,8 @@ impl LogDir {
             is_renamed: false,
             done,
         };
-        // Use `push_exclusive_job`, which ignores the queue's size limit. The job takes ownership of `log`, so the caller could not retry a
-        // refused job.
+        // Use `push_exclusive_job`, which ignores the queue's size limit. The job takes ownership
+        // of `log`, so the caller could not retry a refused job.
         self.directory
             .queue
             .push_exclusive_job(Box::new(move |directory| {
@@ -128,19 +131,23 @@ fn delete_log_once_closed(directory: &Arc<Directory>, catalog: Arc<Catalog>, key
         delay: Some(Duration::ZERO),
         catalog,
         is_renamed: false,
-        // The result is not needed: a removal fails only if the directory is offline, which is reported separately.
+        // The result is not needed: a removal fails only if the directory is offline, which is
+        // reported separately.
         done: Box::new(drop),
     };
     removal.begin(directory);
 }
 
-/// A job for the I/O thread that deletes one log or renames it to `-stray`. The job is retried after a temporary error.
+/// A job for the I/O thread that deletes one log or renames it to `-stray`. The job is retried
+/// after a temporary error.
 struct LogRemovalJob {
     key: LogKey,
-    /// The delay before the files are deleted. `None` means that they are kept, in a `-stray` directory.
+    /// The delay before the files are deleted. `None` means that they are kept, in a `-stray`
+    /// directory.
     delay: Option<Duration>,
     catalog: Arc<Catalog>,
-    /// Whether the rename step is done. A retry must skip that step, because a new log may have taken the old directory name.
+    /// Whether the rename step is done. A retry must skip that step, because a new log may have
+    /// taken the old directory name.
     is_renamed: bool,
     done: Done<Result<(), RemoveError>>,
 }
@@ -150,13 +157,15 @@ impl LogRemovalJob {
         if self.catalog.lock_logs_being_removed().insert(self.key) {
             self.run(directory);
         } else {
-            // Report success at once, because an earlier removal of the same log is in progress and is retried until it is done.
+            // Report success at once, because an earlier removal of the same log is in progress and
+            // is retried until it is done.
             (self.done)(Ok(()));
         }
     }
 
     fn run(mut self, directory: &Arc<Directory>) {
-        // If a recovery scan is using the log, try again later. The scan would mistake the missing files for a broken disk.
+        // If a recovery scan is using the log, try again later. The scan would mistake the missing
+        // files for a broken disk.
         let Some(claim) = self.catalog.try_lock_log_files(self.key) else {
             return self.run_later(directory);
         };
@@ -194,7 +203,8 @@ impl LogRemovalJob {
             return Ok(());
         };
         write_ahead::remove_log_entries(directory, self.key)?;
-        // The cleaner's checkpoint lists logs by name. Remove this log's entry first, so that a new log of that name cannot inherit it.
+        // The cleaner's checkpoint lists logs by name. Remove this log's entry first, so that a new
+        // log of that name cannot inherit it.
         directory.first_dirty_offsets.forget(self.key);
         directory.first_dirty_offsets.write(directory)?;
         directory.cleanup_delays.remove_log(self.key);
@@ -224,8 +234,8 @@ impl LogRemovalJob {
     }
 }
 
-/// Whether `dir` belongs to a log other than `key`. Returns false if its `partition.metadata` is missing or damaged, and an error if
-/// reading that file fails.
+/// Whether `dir` belongs to a log other than `key`. Returns false if its `partition.metadata` is
+/// missing or damaged, and an error if reading that file fails.
 fn belongs_to_other_log(directory: &Directory, dir: &Path, key: LogKey) -> Result<bool, Fault> {
     match recovery::read_topic_id(&*directory.fs, dir) {
         Ok(found) => Ok(found.is_some_and(|log| log != key.log)),
@@ -236,8 +246,9 @@ fn belongs_to_other_log(directory: &Directory, dir: &Path, key: LogKey) -> Resul
     }
 }
 
-/// Renames a log's directory to `to`, a name that ends in `-delete`. If `to` already exists, it is deleted first.
-/// That happens if the replica was recently moved out of this data directory and then back into it.
+/// Renames a log's directory to `to`, a name that ends in `-delete`. If `to` already exists, it is
+/// deleted first. That happens if the replica was recently moved out of this data directory and
+/// then back into it.
 fn rename_dir_for_deletion(directory: &Directory, from: &Path, to: &Path) -> io::Result<()> {
     match directory.fs.rename(from, to) {
         Err(error) if is_target_exists_error(&error) => {
@@ -256,7 +267,8 @@ pub(super) fn is_target_exists_error(error: &io::Error) -> bool {
     )
 }
 
-/// Renames a log's directory to an unused `-stray` name. Older `-stray` directories of the log stay, because an operator may need them.
+/// Renames a log's directory to an unused `-stray` name. Older `-stray` directories of the log
+/// stay, because an operator may need them.
 pub(super) fn rename_to_stray(
     directory: &Directory,
     dir: &Path,
@@ -276,7 +288,8 @@ pub(super) fn rename_to_stray(
     Err(io::ErrorKind::AlreadyExists.into())
 }
 
-/// Deletes a log's directory, one segment at a time. Deleting a large log in one file system call could be mistaken for a hung disk.
+/// Deletes a log's directory, one segment at a time. Deleting a large log in one file system call
+/// could be mistaken for a hung disk.
 pub(super) fn remove_files(directory: &Directory, dir: &Path) -> io::Result<()> {
     for entry in directory.fs.list(dir).unwrap_or_default() {
         if matches!(
@@ -292,8 +305,8 @@ pub(super) fn remove_files(directory: &Directory, dir: &Path) -> io::Result<()> 
 /// Removes the files of a deleted log when `delay` has passed.
 pub(super) fn remove_files_later(directory: &Directory, dir: PathBuf, delay: Duration) {
     directory.run_after(delay, move |directory| {
-        // Sync the journal's record of the log's removal first. Otherwise, after a power failure, the journal could still list a log
-        // whose files are gone.
+        // Sync the journal's record of the log's removal first. Otherwise, after a power failure,
+        // the journal could still list a log whose files are gone.
         if let Err(error) = directory.journal.sync_removals() {
             return directory.handle_fault(Fault::Sync(error));
         }
@@ -301,8 +314,9 @@ pub(super) fn remove_files_later(directory: &Directory, dir: PathBuf, delay: Dur
             return;
         };
         tracing::warn!(path = %dir.display(), %error, "could not remove the files of a deleted log");
-        // Retry only after a temporary error. After any other error, leave the files in place. Their directory has been renamed, so it does
-        // not prevent a new log from using the original name.
+        // Retry only after a temporary error. After any other error, leave the files in place.
+        // Their directory has been renamed, so it does not prevent a new log from using the
+        // original name.
         if Fault::from_io_error(error).is_transient() {
             remove_files_later(directory, dir, TRANSIENT_ERROR_RETRY_DELAY);
         }

@@ -1,7 +1,8 @@
-//! Repairs a log's files. A repair closes the log, changes its files on a separate thread, and reopens it.
+//! Repairs a log's files. A repair closes the log, changes its files on a separate thread, and
+//! reopens it.
 //!
-//! The log's status stays `Open` during the repair, so no other job touches its files. Readers keep using their views of the old files
-//! (invariant S5).
+//! The log's status stays `Open` during the repair, so no other job touches its files. Readers keep
+//! using their views of the old files (invariant S5).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,24 +25,29 @@ use crate::verify::view_of_closed_log;
 use crate::view::Scrubbed;
 use crate::write_ahead;
 
-/// The maximum number of attempts to reopen a repaired log when disk space, file descriptors or memory have run out.
+/// The maximum number of attempts to reopen a repaired log when disk space, file descriptors or
+/// memory have run out.
 const REOPEN_ATTEMPTS_MAX: u32 = 10;
 
-/// The kinds of log repair. With every kind, the segments that have failed an integrity check are also salvaged (see `Salvage`).
+/// The kinds of log repair. With every kind, the segments that have failed an integrity check are
+/// also salvaged (see `Salvage`).
 #[derive(Clone, Debug)]
 pub enum Repair {
-    /// Keep the intact batches of the segments that have failed a check. The damaged batches become *holes*: ranges of missing offsets.
+    /// Keep the intact batches of the segments that have failed a check. The damaged batches become
+    /// *holes*: ranges of missing offsets.
     Salvage,
     /// Fill all or part of a missing range with batches from another replica.
     Patch {
         /// The missing offsets that `records` are to fill.
         offsets: Range<Offset>,
-        /// The batches to insert. They come from another replica, and must be all of its batches within `offsets`.
+        /// The batches to insert. They come from another replica, and must be all of its batches
+        /// within `offsets`.
         records: Bytes,
     },
     /// Accept the loss of all missing records, so that readers can continue past them.
     Skip,
-    /// Move the log start back to this offset. Offsets whose records were already deleted are marked as missing (a hole).
+    /// Move the log start back to this offset. Offsets whose records were already deleted are
+    /// marked as missing (a hole).
     StartEarlier(Offset),
 }
 
@@ -50,11 +56,13 @@ pub enum Repair {
 pub struct Repaired {
     /// The open log, or the error that prevented reopening it.
     pub log: Result<PartitionLog, OpenError>,
-    /// Whether the repair succeeded. It fails, for example, if disk space is short or a patch does not fit the log's missing offsets.
+    /// Whether the repair succeeded. It fails, for example, if disk space is short or a patch does
+    /// not fit the log's missing offsets.
     pub is_done: bool,
 }
 
-/// The part of a repair that runs after the log is closed: changing the files, and reopening the log.
+/// The part of a repair that runs after the log is closed: changing the files, and reopening the
+/// log.
 struct RepairJob {
     key: LogKey,
     config: SharedLogConfig,
@@ -66,15 +74,17 @@ struct RepairJob {
 }
 
 impl LogDir {
-    /// Closes, repairs and reopens a log. `done` receives the reopened log, on the I/O thread or on the repair's own thread.
+    /// Closes, repairs and reopens a log. `done` receives the reopened log, on the I/O thread or on
+    /// the repair's own thread.
     pub fn repair(&self, log: PartitionLog, repair: Repair, done: Done<Repaired>) {
         let catalog = Arc::clone(&self.catalog);
         let has_threads = self.tuning.threads > 0;
         self.directory
             .queue
             .push_exclusive_job(Box::new(move |directory| {
-                // The log's entries must be removed from the write-ahead log before its files change. Do not rely on `log.close()` for
-                // that, because the repair continues even if the close fails.
+                // The log's entries must be removed from the write-ahead log before its files
+                // change. Do not rely on `log.close()` for that, because the repair continues even
+                // if the close fails.
                 let is_released = || {
                     write_ahead::remove_log_entries(directory, log.key())
                         .map_err(|fault| directory.handle_fault(fault))
@@ -95,8 +105,8 @@ impl LogDir {
                     .iter()
                     .filter(|segment| segment.is_damage_suspected())
                 {
-                    // Open the damaged file now, for readers that still hold this segment. After the repair, its path may name another
-                    // file.
+                    // Open the damaged file now, for readers that still hold this segment. After
+                    // the repair, its path may name another file.
                     let _ = segment.file();
                     segment.prepare_for_unlink(PathState::Lost);
                     segment.stop_using_index_files();
@@ -121,8 +131,9 @@ impl LogDir {
             }));
     }
 
-    /// Verifies part of a closed log like [`LogView::scrub`](crate::LogView::scrub), without opening the log.
-    /// Returns `None` if the check finds damage or missing records. Also returns `None` if the log is not cleanly closed or cannot be read.
+    /// Verifies part of a closed log like [`LogView::scrub`](crate::LogView::scrub), without
+    /// opening the log. Returns `None` if the check finds damage or missing records. Also returns
+    /// `None` if the log is not cleanly closed or cannot be read.
     pub fn scrub(&self, key: LogKey, from: Offset, bytes_max: u64) -> Option<Scrubbed> {
         let state = self
             .log(key)
@@ -136,8 +147,9 @@ impl LogDir {
     }
 }
 
-/// Returns the batches with which `repair` will fill the log's holes (ranges of missing offsets). Returns `None` if the repair cannot run:
-/// the batches do not fit a hole, the directory is offline, or the disk has too little free space.
+/// Returns the batches with which `repair` will fill the log's holes (ranges of missing offsets).
+/// Returns `None` if the repair cannot run: the batches do not fit a hole, the directory is
+/// offline, or the disk has too little free space.
 fn plan_batches_for_missing_offsets(
     directory: &Directory,
     log: &PartitionLog,
@@ -168,7 +180,8 @@ fn plan_batches_for_missing_offsets(
         }
     };
     let space = directory.fs.space(&directory.path);
-    // If the free space cannot be read, attempt the repair anyway. If the disk is broken, the repair itself fails.
+    // If the free space cannot be read, attempt the repair anyway. If the disk is broken, the
+    // repair itself fails.
     let has_room = space
         .ok()
         .is_none_or(|space| space.available > bytes + directory.ballast_bytes);
@@ -176,7 +189,8 @@ fn plan_batches_for_missing_offsets(
 }
 
 impl RepairJob {
-    /// Runs the repair on a new thread if possible, or else on this one. A repair can take seconds, which is long for the I/O thread.
+    /// Runs the repair on a new thread if possible, or else on this one. A repair can take seconds,
+    /// which is long for the I/O thread.
     fn start(self, directory: &Arc<Directory>, has_threads: bool) {
         let job = Arc::new(Mutex::new(Some(self)));
         let directory = Arc::clone(directory);
@@ -207,7 +221,8 @@ impl RepairJob {
         let name = names::log_dir_name(&state.topic, self.key.partition);
         let context = LogContext::new(directory, self.key, &name, Arc::clone(&self.config));
         for patch in &self.patches {
-            // Make the cleaner compact the repaired offsets again. The repair may bring back records that this replica had compacted away.
+            // Make the cleaner compact the repaired offsets again. The repair may bring back
+            // records that this replica had compacted away.
             directory
                 .first_dirty_offsets
                 .cap_offset_at(self.key, patch.start_offset());

@@ -1,9 +1,11 @@
 //! Applies retention to closed logs without opening them.
 //!
-//! - Each log is checked in a separate job, one after the other, so other work on the I/O thread waits for at most one check.
-//! - The result of a check is cached until the log's oldest segment expires, or the log's settings or status change.
-//! - The new log start is durable in the journal before any file is removed. A crash in between leaves files below the log start, which the
-//!   next check removes.
+//! - Each log is checked in a separate job, one after the other, so other work on the I/O thread
+//!   waits for at most one check.
+//! - The result of a check is cached until the log's oldest segment expires, or the log's settings
+//!   or status change.
+//! - The new log start is durable in the journal before any file is removed. A crash in between
+//!   leaves files below the log start, which the next check removes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -25,10 +27,12 @@ use crate::segment::FileKind;
 use crate::time::WallMillis;
 use crate::view::LogView;
 
-/// A callback with which `LogDir::retain` asks its caller to open a closed log. Retention needs the log to be open in two cases:
+/// A callback with which `LogDir::retain` asks its caller to open a closed log. Retention needs the
+/// log to be open in two cases:
 ///
 /// - The log needs recovery.
-/// - Records above the recorded high watermark have expired. Only the leader knows whether they are committed.
+/// - Records above the recorded high watermark have expired. Only the leader knows whether they are
+///   committed.
 pub type NeedsLeader = Box<dyn FnOnce() + Send>;
 
 /// The closed logs that are waiting for a retention check.
@@ -53,7 +57,8 @@ impl std::fmt::Debug for RetentionCheckQueue {
 pub(super) struct RetentionCheckResult {
     /// The settings that the check used.
     config: SharedLogConfig,
-    /// When the log's oldest segment expires under `config`, or `WallMillis::MAX` if no further check is needed.
+    /// When the log's oldest segment expires under `config`, or `WallMillis::MAX` if no further
+    /// check is needed.
     due: WallMillis,
 }
 
@@ -64,8 +69,8 @@ impl PendingRetentionChecks {
 }
 
 impl LogDir {
-    /// Queues a retention check of a closed log, and returns at once. Does nothing if the log's status is not `Closed`, or if the last
-    /// check shows that no segment is due yet.
+    /// Queues a retention check of a closed log, and returns at once. Does nothing if the log's
+    /// status is not `Closed`, or if the last check shows that no segment is due yet.
     pub fn retain(&self, key: LogKey, config: SharedLogConfig, needs_leader: NeedsLeader) {
         if !matches!(self.status(key), LogStatus::Closed)
             || self.retention_due(key, &config).is_some()
@@ -80,9 +85,11 @@ impl LogDir {
         }
     }
 
-    /// The time at which a closed log needs its next [`LogDir::retain`] call, or `WallMillis::MAX` for an unknown log.
+    /// The time at which a closed log needs its next [`LogDir::retain`] call, or `WallMillis::MAX`
+    /// for an unknown log.
     ///
-    /// Returns `None` if the log is not closed, has not been checked with `config` yet, or needs a check now.
+    /// Returns `None` if the log is not closed, has not been checked with `config` yet, or needs a
+    /// check now.
     pub fn retention_due(&self, key: LogKey, config: &SharedLogConfig) -> Option<WallMillis> {
         if !matches!(self.status(key), LogStatus::Closed) {
             return None;
@@ -95,8 +102,9 @@ impl LogDir {
         (used == *config && self.directory.clock.expiry() < due).then_some(due)
     }
 
-    /// The time from which a closed log is considered idle, computed from its active segment's modification time. Once a log of a
-    /// compacted topic is idle, the caller opens it, so that the cleaner can compact the records in the active segment too.
+    /// The time from which a closed log is considered idle, computed from its active segment's
+    /// modification time. Once a log of a compacted topic is idle, the caller opens it, so that the
+    /// cleaner can compact the records in the active segment too.
     ///
     /// Returns `None` if the log is unknown or the segment's modification time cannot be read.
     pub fn idle_at(&self, key: LogKey, config: &SharedLogConfig) -> Option<WallMillis> {
@@ -162,7 +170,8 @@ fn run_retention_check(
     }
 }
 
-/// Applies retention to a closed log. Returns the expiry time of its oldest remaining segment, or `None` if the log must be opened first.
+/// Applies retention to a closed log. Returns the expiry time of its oldest remaining segment, or
+/// `None` if the log must be opened first.
 fn delete_expired_segments(
     directory: &Arc<Directory>,
     key: LogKey,
@@ -174,7 +183,8 @@ fn delete_expired_segments(
     let found = match recovery::load_segments(&context, state) {
         Ok(Some(found)) => found,
         Err(error) if error.damaged_segment_base_offset().is_none() => return Err(error),
-        // The files are damaged or do not match the journal. Have the caller open the log, which recovers it.
+        // The files are damaged or do not match the journal. Have the caller open the log, which
+        // recovers it.
         _ => return Ok(None),
     };
     let view = found.view();
@@ -220,7 +230,8 @@ fn delete_expired_segments(
     Ok(Some(due.unwrap_or(WallMillis::MAX)))
 }
 
-/// The log's state after its first `count` segments are deleted. If no segment remains, the log is empty and keeps its end offset.
+/// The log's state after its first `count` segments are deleted. If no segment remains, the log is
+/// empty and keeps its end offset.
 fn state_after_deletion(state: &LogState, view: &LogView, count: usize) -> LogState {
     let first = view.segments.get(count).map(|first| first.base());
     let mut state = state.clone();

@@ -1,7 +1,8 @@
 //! Starts a data directory.
 //!
-//! Startup locks the directory, checks its identity, and reconciles the journal with the logs on disk. It then removes the marker of a
-//! clean stop, replays the write-ahead log, and determines which logs need recovery.
+//! Startup locks the directory, checks its identity, and reconciles the journal with the logs on
+//! disk. It then removes the marker of a clean stop, replays the write-ahead log, and determines
+//! which logs need recovery.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -110,8 +111,8 @@ pub enum StartError {
 }
 
 impl LogDir {
-    /// Locks and starts a data directory, without opening any log. Call [`LogDir::recover`] next to scan the logs that
-    /// [`LogDir::unrecovered`] lists.
+    /// Locks and starts a data directory, without opening any log. Call [`LogDir::recover`] next to
+    /// scan the logs that [`LogDir::unrecovered`] lists.
     ///
     /// # Errors
     /// [`StartError`].
@@ -167,19 +168,21 @@ impl LogDir {
         let entries = directory.fs.list(&path).map_err(at)?;
         reconcile_journal(&directory, &entries, stop.is_some()).map_err(at)?;
         if stop.is_some() {
-            // Remove the clean-shutdown file durably before serving anything, so that the next crash does not look like a clean stop.
+            // Remove the clean-shutdown file durably before serving anything, so that the next
+            // crash does not look like a clean stop.
             directory
                 .fs
                 .remove(&path.join(clean_shutdown::FILE))
                 .map_err(at)?;
         }
-        // This sync is needed even if there was no clean-shutdown file to remove. A crashed process may have deleted a write-ahead file
-        // without a sync, and a power failure must not bring that file back.
+        // This sync is needed even if there was no clean-shutdown file to remove. A crashed process
+        // may have deleted a write-ahead file without a sync, and a power failure must not bring
+        // that file back.
         directory.fs.sync_dir(&path).map_err(at)?;
         replay_write_ahead_log(&directory, &entries)?;
         let is_complete = set_initial_statuses(&directory, &catalog, &entries);
-        // The broker proves a clean shutdown by reporting its previous broker epoch to the controller. Withhold that epoch if the
-        // directory may have lost records.
+        // The broker proves a clean shutdown by reporting its previous broker epoch to the
+        // controller. Withhold that epoch if the directory may have lost records.
         let clean_epoch = stop
             .and_then(|stop| stop.broker_epoch)
             .filter(|_| is_complete && directory.journal.possibly_outdated_logs().is_none());
@@ -215,8 +218,9 @@ impl LogDir {
     }
 }
 
-/// Replays the write-ahead log. If the disk is full, deletes the file that reserves emergency space and tries again.
-/// The replay needs free space to rewrite the records that the segments lost in a power failure.
+/// Replays the write-ahead log. If the disk is full, deletes the file that reserves emergency space
+/// and tries again. The replay needs free space to rewrite the records that the segments lost in a
+/// power failure.
 fn replay_write_ahead_log(directory: &Directory, entries: &[DirEntry]) -> Result<(), StartError> {
     let mut replayed = replay::replay_and_remove_files(directory, entries);
     if matches!(&replayed, Err(JournalError::Io { source, .. }) if is_disk_full_error(source)) {
@@ -258,7 +262,8 @@ pub(super) fn lock_data_dir(
         })
 }
 
-/// Sets the initial status of every log in the journal, without opening any. Returns false if a log's directory is missing.
+/// Sets the initial status of every log in the journal, without opening any. Returns false if a
+/// log's directory is missing.
 fn set_initial_statuses(directory: &Directory, catalog: &Catalog, entries: &[DirEntry]) -> bool {
     let mut is_complete = true;
     let there: BTreeSet<&str> = entries
@@ -271,14 +276,16 @@ fn set_initial_statuses(directory: &Directory, catalog: &Catalog, entries: &[Dir
         let is_taken_away = [names::DELETE_SUFFIX, names::STRAY_SUFFIX]
             .iter()
             .any(|suffix| {
-                // Match by prefix, because a second `-stray` directory of the same log has a number appended.
+                // Match by prefix, because a second `-stray` directory of the same log has a number
+                // appended.
                 let renamed = names::suffixed_dir_name(&state.topic, key, suffix);
                 let first = there.range(renamed.as_str()..).next();
                 first.is_some_and(|first| first.starts_with(&renamed))
             });
         if is_taken_away && !there.contains(name.as_str()) {
-            // The previous process renamed the log to `-delete` or `-stray`, but the journal still lists it. Finish the removal.
-            // An error can be ignored, because the next startup tries again.
+            // The previous process renamed the log to `-delete` or `-stray`, but the journal still
+            // lists it. Finish the removal. An error can be ignored, because the next startup tries
+            // again.
             let _ = directory.journal.remove(key);
         } else if !there.contains(name.as_str()) {
             tracing::error!(%key, name, "the log's directory is missing: its records have to come from another replica");

@@ -1,7 +1,8 @@
 //! Closes logs, and stops a data directory cleanly.
 //!
-//! The caller first closes every log. `LogDir::stop` then removes the write-ahead log, writes the checkpoints, syncs the journal, and
-//! writes the clean-shutdown marker. The marker guarantees that no log needs recovery, so it is not written if any log is still dirty.
+//! The caller first closes every log. `LogDir::stop` then removes the write-ahead log, writes the
+//! checkpoints, syncs the journal, and writes the clean-shutdown marker. The marker guarantees that
+//! no log needs recovery, so it is not written if any log is still dirty.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +22,8 @@ use crate::journal::{LogKey, LogState};
 use crate::log::PartitionLog;
 use crate::write_ahead;
 
-/// Why a log was not closed cleanly. Such a log needs recovery, which runs in the background if the error is temporary, and otherwise
-/// at the next start of the node.
+/// Why a log was not closed cleanly. Such a log needs recovery, which runs in the background if the
+/// error is temporary, and otherwise at the next start of the node.
 #[derive(Debug, thiserror::Error)]
 pub enum CloseError {
     /// The disk is full.
@@ -51,8 +52,9 @@ pub enum StopError {
 }
 
 impl LogDir {
-    /// Closes a log: flushes its records, writes an index and a snapshot if the next open needs them, and marks the log clean.
-    /// If background work on the log's files is unfinished, the log may stay marked dirty. The next open then recovers it.
+    /// Closes a log: flushes its records, writes an index and a snapshot if the next open needs
+    /// them, and marks the log clean. If background work on the log's files is unfinished, the log
+    /// may stay marked dirty. The next open then recovers it.
     pub fn close(&self, log: PartitionLog, done: Done<Result<(), CloseError>>) {
         let catalog = Arc::clone(&self.catalog);
         let key = log.key();
@@ -76,7 +78,8 @@ impl LogDir {
                 if result.is_ok() {
                     catalog.set_status(key, LogStatus::Closed);
                 } else {
-                    // The close failed, so schedule a recovery scan. Until the scan is done, the log cannot be opened or renamed.
+                    // The close failed, so schedule a recovery scan. Until the scan is done, the
+                    // log cannot be opened or renamed.
                     catalog.set_status(key, LogStatus::Unrecovered);
                     schedule_recovery_scan(directory, &catalog, key, &config);
                 }
@@ -91,10 +94,12 @@ impl LogDir {
         }));
     }
 
-    /// Stops the directory cleanly, and blocks until the marker of the clean stop is durable. All logs must have been closed.
+    /// Stops the directory cleanly, and blocks until the marker of the clean stop is durable. All
+    /// logs must have been closed.
     ///
     /// # Errors
-    /// [`StopError`]. The directory's lock is still released, and the next start scans the dirty logs.
+    /// [`StopError`]. The directory's lock is still released, and the next start scans the dirty
+    /// logs.
     pub fn stop(&self, broker_epoch: i64) -> Result<(), StopError> {
         self.join_threads();
         let result = self.write_shutdown_files(broker_epoch);
@@ -146,8 +151,8 @@ impl LogDir {
     }
 }
 
-/// Writes the offset checkpoint files if the journal has changed, and schedules the next run. `written` is the number of the last journal
-/// record that the existing checkpoint files reflect.
+/// Writes the offset checkpoint files if the journal has changed, and schedules the next run.
+/// `written` is the number of the last journal record that the existing checkpoint files reflect.
 fn run_periodic_checkpoint(directory: &Arc<Directory>, every: Duration, mut written: Option<u64>) {
     if directory.is_offline() {
         return;
@@ -178,8 +183,9 @@ fn write_clean_shutdown_marker(directory: &Directory, broker_epoch: i64) -> Resu
         .map_err(Fault::from_sync_dir_error)
 }
 
-/// Writes the recovery point, high watermark and log start checkpoints in Kafka's text format, using the journal's offsets.
-/// Kafka's tools can read these files. Startup uses two of them to rebuild a damaged journal.
+/// Writes the recovery point, high watermark and log start checkpoints in Kafka's text format,
+/// using the journal's offsets. Kafka's tools can read these files. Startup uses two of them to
+/// rebuild a damaged journal.
 fn write_checkpoints(directory: &Directory) -> Result<(), Fault> {
     let logs = directory.journal.logs();
     write_checkpoint(directory, RECOVERY_POINT_FILE, &logs, |state| {
@@ -188,7 +194,8 @@ fn write_checkpoints(directory: &Directory) -> Result<(), Fault> {
     write_checkpoint(directory, REPLICATION_FILE, &logs, |state| {
         Some(state.high_watermark)
     })?;
-    // Omit the logs that start at offset 0. Kafka omits more: every log that starts at its first segment's base offset.
+    // Omit the logs that start at offset 0. Kafka omits more: every log that starts at its first
+    // segment's base offset.
     let log_start = |state: &LogState| (state.log_start > Offset::ZERO).then_some(state.log_start);
     write_checkpoint(directory, LOG_START_FILE, &logs, log_start)?;
     directory

@@ -1,4 +1,5 @@
-//! Gives offline tools access to the data directory of a stopped node. `StoppedDir::open` locks the directory but changes no data.
+//! Gives offline tools access to the data directory of a stopped node. `StoppedDir::open` locks the
+//! directory but changes no data.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,7 +41,8 @@ pub struct StoredLog {
     pub last_epoch: Option<LeaderEpoch>,
     /// Whether the log was taken out of use and renamed with the suffix `-stray`.
     pub is_stray: bool,
-    /// Whether the log's directory has the substitute name `<topic>~<topic id>-<partition>`, because another log needed the usual name.
+    /// Whether the log's directory has the substitute name `<topic>~<topic id>-<partition>`,
+    /// because another log needed the usual name.
     pub is_parked: bool,
     /// The log's directory.
     pub dir: PathBuf,
@@ -79,10 +81,12 @@ impl StoppedDir {
         guard::write(&*self.fs, &self.path, properties).map_err(io_error_mapper(&self.path))
     }
 
-    /// Copies the write-ahead log's records into their segments, which may lack them after a power failure.
+    /// Copies the write-ahead log's records into their segments, which may lack them after a power
+    /// failure.
     ///
     /// # Errors
-    /// The file system failed, or the journal or the write-ahead log is unusable, for example because a later release wrote it.
+    /// The file system failed, or the journal or the write-ahead log is unusable, for example
+    /// because a later release wrote it.
     pub fn replay_write_ahead_log(&self) -> Result<(), StartError> {
         let entries = self
             .fs
@@ -93,8 +97,8 @@ impl StoppedDir {
         Ok(leftovers.copy_to_segments(&states)?)
     }
 
-    /// Lists the regular logs and the logs in `-stray` directories. A log whose `partition.metadata` is missing or damaged gets the nil
-    /// topic id.
+    /// Lists the regular logs and the logs in `-stray` directories. A log whose
+    /// `partition.metadata` is missing or damaged gets the nil topic id.
     ///
     /// # Errors
     /// The file system failed, or the journal is unusable.
@@ -146,8 +150,9 @@ impl StoppedDir {
         let home = SegmentDir::new(Arc::clone(&self.fs), dir.clone());
         let checkpoint = epochs::read_checkpoint(&home).map_err(io::Error::other)?;
         let key = LogKey { log, partition };
-        // Read the log's last leader epoch from the journal too, because the leader epoch checkpoint can be out of date. The journal's
-        // value is at least the epoch of the last synced batch, and may be a newer epoch that has no batch yet.
+        // Read the log's last leader epoch from the journal too, because the leader epoch
+        // checkpoint can be out of date. The journal's value is at least the epoch of the last
+        // synced batch, and may be a newer epoch that has no batch yet.
         let state = states
             .get(&key)
             .filter(|it| former.is_none() && it.last_epoch.is_some());
@@ -171,7 +176,8 @@ impl StoppedDir {
         }))
     }
 
-    /// The latest modification time of the log's segment files, or `None` if the log has no segment file.
+    /// The latest modification time of the log's segment files, or `None` if the log has no segment
+    /// file.
     ///
     /// # Errors
     /// The file system failed.
@@ -190,7 +196,8 @@ impl StoppedDir {
         Ok(last)
     }
 
-    /// Renames a `-stray` directory back to a regular log's subdirectory, so that the next startup adds the log to the journal and recovers it.
+    /// Renames a `-stray` directory back to a regular log's subdirectory, so that the next startup
+    /// adds the log to the journal and recovers it.
     ///
     /// # Errors
     /// The file system failed.
@@ -211,7 +218,8 @@ impl StoppedDir {
     }
 }
 
-/// The latest leader epoch of the readable batches at or after the offset `from`. `segments` maps each base offset to its file size.
+/// The latest leader epoch of the readable batches at or after the offset `from`. `segments` maps
+/// each base offset to its file size.
 fn last_epoch_in_segments(
     home: &SegmentDir,
     segments: &BTreeMap<Offset, u64>,
@@ -222,8 +230,9 @@ fn last_epoch_in_segments(
             .fs
             .open(&home.path(*base, FileKind::Log), OpenMode::Read)?;
         let mut scan = HeaderScan::new(&*file, 0, *size);
-        // Treat an unreadable batch as the end of the segment, so that one damaged log cannot stop the tool that rebuilds a lost quorum.
-        // The node checks the epochs again when it opens the log.
+        // Treat an unreadable batch as the end of the segment, so that one damaged log cannot stop
+        // the tool that rebuilds a lost quorum. The node checks the epochs again when it opens the
+        // log.
         let headers = std::iter::from_fn(|| scan.next().ok()?);
         let later = headers.filter(|(_, it)| it.last_offset() >= from);
         let epoch = later.filter_map(|(_, it)| it.leader_epoch()).max();

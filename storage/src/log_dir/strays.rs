@@ -1,4 +1,5 @@
-//! Tracks stray logs: logs that were taken out of use and renamed to `-stray`, usually because they are not assigned to this broker.
+//! Tracks stray logs: logs that were taken out of use and renamed to `-stray`, usually because they
+//! are not assigned to this broker.
 
 use std::collections::BTreeSet;
 use std::sync::MutexGuard;
@@ -24,8 +25,8 @@ impl Directory {
 }
 
 impl LogDir {
-    /// The stray logs and the names of their `-stray` subdirectories. The list is kept in memory, so it may still include a subdirectory
-    /// that an operator has deleted by hand.
+    /// The stray logs and the names of their `-stray` subdirectories. The list is kept in memory,
+    /// so it may still include a subdirectory that an operator has deleted by hand.
     pub fn strays(&self) -> Vec<(LogKey, String)> {
         self.directory.lock_stray_dirs().iter().cloned().collect()
     }

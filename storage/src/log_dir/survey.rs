@@ -1,10 +1,11 @@
 //! Checks whether a directory is safe to use as a data directory, before anything in it is changed.
 //!
 //! - A directory with a journal belongs to ottla.
-//! - A directory without a journal belongs to ottla if ottla wrote its `meta.properties`. The first start may have been interrupted,
-//!   or the journal may have been lost.
-//! - Any other directory is refused if it contains one of Kafka's files, or a subdirectory named like a log. Kafka and ottla use the same
-//!   file names, so starting on such a directory would rename Kafka's logs and remove Kafka's `-delete` directories.
+//! - A directory without a journal belongs to ottla if ottla wrote its `meta.properties`. The first
+//!   start may have been interrupted, or the journal may have been lost.
+//! - Any other directory is refused if it contains one of Kafka's files, or a subdirectory named
+//!   like a log. Kafka and ottla use the same file names, so starting on such a directory would
+//!   rename Kafka's logs and remove Kafka's `-delete` directories.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,8 @@ use crate::meta_properties::{self, MetaProperties, MetaPropertiesError};
 use crate::segment::FileKind;
 use crate::{clean_shutdown, partition_metadata};
 
-/// Files that Apache Kafka keeps at the top level of a log directory. They identify a directory as Kafka's even if it holds no log yet.
+/// Files that Apache Kafka keeps at the top level of a log directory. They identify a directory as
+/// Kafka's even if it holds no log yet.
 const KAFKA_TOP_LEVEL_FILE_NAMES: [&str; 7] = [
     meta_properties::FILE,
     clean_shutdown::FILE,
@@ -33,11 +35,13 @@ const KAFKA_TOP_LEVEL_FILE_NAMES: [&str; 7] = [
 const FILE_NAMES_PER_ERROR_MAX: usize = 3;
 
 impl LogDir {
-    /// Checks whether the node may use the directory at `path`, and returns the cluster id stored there, if any. Changes nothing on disk.
-    /// `all` lists the node's data directories, so that a data directory nested in `path` is not mistaken for foreign data.
+    /// Checks whether the node may use the directory at `path`, and returns the cluster id stored
+    /// there, if any. Changes nothing on disk. `all` lists the node's data directories, so that a
+    /// data directory nested in `path` is not mistaken for foreign data.
     ///
     /// # Errors
-    /// The directory is unreadable, holds another program's or node's data, or is unusable for this release.
+    /// The directory is unreadable, holds another program's or node's data, or is unusable for this
+    /// release.
     pub fn survey(
         fs: &dyn Fs,
         path: &Path,
@@ -67,7 +71,8 @@ fn refuse_foreign_data(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), 
     if identity.as_deref().is_some_and(MetaProperties::is_of_ottla) {
         return Ok(());
     }
-    // Find the entries that startup could overwrite, rename or remove: Kafka's files, and subdirectories that are named like logs.
+    // Find the entries that startup could overwrite, rename or remove: Kafka's files, and
+    // subdirectories that are named like logs.
     let is_endangered = |entry: &&DirEntry| {
         let is_named_like_a_log = names::is_suffixed_dir_name(&entry.name, names::DELETE_SUFFIX)
             || names::parse_log_dir_name(&entry.name).is_some();
@@ -89,8 +94,9 @@ fn refuse_foreign_data(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), 
             path: path.to_owned(),
             found: join_first_entry_names(endangered),
         }),
-        // The only finding is an unreadable `meta.properties`, which may be damaged or come from a newer ottla. Leave the error to
-        // `Identity::read_properties`, whose message is more precise.
+        // The only finding is an unreadable `meta.properties`, which may be damaged or come from a
+        // newer ottla. Leave the error to `Identity::read_properties`, whose message is more
+        // precise.
         ([_], [_])
             if identity
                 .as_deref()
@@ -105,7 +111,8 @@ fn refuse_foreign_data(fs: &dyn Fs, path: &Path, all: &[PathBuf]) -> Result<(), 
     }
 }
 
-/// Whether a subdirectory is named like a partition and contains a segment, an index, a snapshot or `partition.metadata`.
+/// Whether a subdirectory is named like a partition and contains a segment, an index, a snapshot or
+/// `partition.metadata`.
 fn is_partition_dir_with_log_files(fs: &dyn Fs, path: &Path, entry: &DirEntry) -> bool {
     let is_of_log = |file: &DirEntry| {
         file.name == partition_metadata::FILE || FileKind::parse_file_name(&file.name).is_some()
@@ -116,7 +123,8 @@ fn is_partition_dir_with_log_files(fs: &dyn Fs, path: &Path, entry: &DirEntry) -
             .is_ok_and(|files| files.iter().any(is_of_log))
 }
 
-/// Whether `meta.properties` is malformed or has an unknown version. Version 0 counts as known: Kafka writes it in `ZooKeeper` mode.
+/// Whether `meta.properties` is malformed or has an unknown version. Version 0 counts as known:
+/// Kafka writes it in `ZooKeeper` mode.
 fn has_unknown_properties_format(identity: &[u8]) -> bool {
     !matches!(
         MetaProperties::decode(identity),

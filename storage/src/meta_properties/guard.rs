@@ -1,7 +1,8 @@
 //! Protects `meta.properties` with a checksum and a second copy.
 //!
-//! The checksum is a comment on the last line. An earlier release ignores that comment and drops it when rewriting the file. Operators may
-//! also edit the file. A file without a valid checksum is therefore trusted, unless its changes look like disk corruption.
+//! The checksum is a comment on the last line. An earlier release ignores that comment and drops it
+//! when rewriting the file. Operators may also edit the file. A file without a valid checksum is
+//! therefore trusted, unless its changes look like disk corruption.
 
 use std::io;
 use std::path::Path;
@@ -16,11 +17,13 @@ const FILE_BYTES_MAX: u64 = 64 << 10;
 const SAVED_DAMAGED_FILE_NAME: &str = "meta.properties.aside";
 /// The length of the line `#crc32=01234567`, with its newline.
 const CHECKSUM_LINE_SIZE: usize = 16;
-/// If `meta.properties` differs from its backup in at most this many bits, the difference is taken for disk corruption rather than a
-/// manual edit. For comparison, replacing a UUID changes about 60 bits. An edit of `version` or `node.id` may change only a few bits, so
-/// a separate check detects such an edit.
+/// If `meta.properties` differs from its backup in at most this many bits, the difference is taken
+/// for disk corruption rather than a manual edit. For comparison, replacing a UUID changes about 60
+/// bits. An edit of `version` or `node.id` may change only a few bits, so a separate check detects
+/// such an edit.
 const CORRUPTION_DIFFERING_BITS_MAX: u32 = 8;
-/// Only files up to this size are searched for a flipped bit, because the search takes quadratic time.
+/// Only files up to this size are searched for a flipped bit, because the search takes quadratic
+/// time.
 const BIT_FLIP_SEARCH_BYTES_MAX: usize = 1 << 10;
 
 /// The contents of a directory's `meta.properties` and of its copy.
@@ -42,7 +45,8 @@ impl MetaPropertiesAndBackup {
         })
     }
 
-    /// Recovers the contents of a damaged or missing `meta.properties`. Returns `None` if the file needs no repair or cannot be recovered.
+    /// Recovers the contents of a damaged or missing `meta.properties`. Returns `None` if the file
+    /// needs no repair or cannot be recovered.
     pub(crate) fn recover_contents_if_damaged(&self) -> Option<Vec<u8>> {
         let copy = self.copy.as_ref().filter(|copy| has_valid_checksum(copy));
         match (&self.file, copy) {
@@ -55,8 +59,9 @@ impl MetaPropertiesAndBackup {
         }
     }
 
-    /// Returns the name of the file that needs restoring because it is damaged or missing: `meta.properties` or its backup copy.
-    /// Returns `None` if no file needs restoring, or if restoring is not possible.
+    /// Returns the name of the file that needs restoring because it is damaged or missing:
+    /// `meta.properties` or its backup copy. Returns `None` if no file needs restoring, or if
+    /// restoring is not possible.
     pub(crate) fn damaged_file_name(&self) -> Option<&'static str> {
         if self.recover_contents_if_damaged().is_some() {
             return Some(FILE);
@@ -65,7 +70,8 @@ impl MetaPropertiesAndBackup {
         (has(&self.file) && !has(&self.copy)).then_some(BACKUP_FILE)
     }
 
-    /// Writes `properties` with a checksum to `meta.properties` and its copy, unless both are already up to date.
+    /// Writes `properties` with a checksum to `meta.properties` and its copy, unless both are
+    /// already up to date.
     pub(crate) fn write_if_outdated(
         &self,
         fs: &dyn Fs,
@@ -87,7 +93,8 @@ impl MetaPropertiesAndBackup {
     }
 }
 
-/// Writes `meta.properties` and its copy durably. The copy is written first, so that a crash cannot leave it older than the main file.
+/// Writes `meta.properties` and its copy durably. The copy is written first, so that a crash cannot
+/// leave it older than the main file.
 pub(crate) fn write(fs: &dyn Fs, dir: &Path, properties: &MetaProperties) -> io::Result<()> {
     let bytes = with_checksum(properties.encode().as_bytes());
     replace(fs, &dir.join(BACKUP_FILE), &bytes)?;
@@ -104,7 +111,8 @@ fn has_valid_checksum(bytes: &[u8]) -> bool {
     text.is_some_and(|text| with_checksum(text) == bytes)
 }
 
-/// Whether `file` looks like a truncated, overwritten or bit-flipped version of `copy`, rather than a deliberately edited version.
+/// Whether `file` looks like a truncated, overwritten or bit-flipped version of `copy`, rather than
+/// a deliberately edited version.
 fn looks_corrupted_not_edited(file: &[u8], copy: &[u8]) -> bool {
     let is_unreadable = !matches!(
         MetaProperties::decode(file),

@@ -5,7 +5,8 @@ use crate::batch::{BatchHeader, EndTxnMarker};
 use crate::ids::{Offset, ProducerEpoch, ProducerId, Sequence};
 use crate::time::WallMillis;
 
-/// How many of a producer's latest batches are remembered for duplicate detection. A client may have five batches in flight.
+/// How many of a producer's latest batches are remembered for duplicate detection. A client may
+/// have five batches in flight.
 const REMEMBERED_BATCHES_MAX: usize = 5;
 
 /// The producer fields from the header of an idempotent batch.
@@ -24,7 +25,8 @@ pub struct ProducerAppend {
 }
 
 impl ProducerAppend {
-    /// Reads the fields from a header. Returns `None` if the batch lacks a producer id, an epoch or a sequence number.
+    /// Reads the fields from a header. Returns `None` if the batch lacks a producer id, an epoch or
+    /// a sequence number.
     pub const fn of(header: &BatchHeader) -> Option<Self> {
         let (Some(id), Some(epoch)) = (header.producer_id(), header.producer_epoch()) else {
             return None;
@@ -52,7 +54,8 @@ pub struct AppendedBatch {
     pub base_offset: Offset,
     /// The last offset.
     pub last_offset: Offset,
-    /// The batch's maximum timestamp. If the topic uses `LogAppendTime`, this is the time of the append.
+    /// The batch's maximum timestamp. If the topic uses `LogAppendTime`, this is the time of the
+    /// append.
     pub timestamp: WallMillis,
 }
 
@@ -67,7 +70,8 @@ impl AppendedBatch {
     }
 }
 
-/// The sequence numbers and offsets of one of a producer's latest batches, kept in order to recognise a retry.
+/// The sequence numbers and offsets of one of a producer's latest batches, kept in order to
+/// recognise a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RememberedBatch {
     pub(super) first_sequence: Sequence,
@@ -87,14 +91,17 @@ pub struct ProducerEntry {
     pub(super) epoch: Option<ProducerEpoch>,
     /// The last batches of the current epoch, oldest first, at most five.
     pub(super) batches: Vec<RememberedBatch>,
-    /// Whether `batches` may lack earlier batches that are in the log, because a snapshot keeps only the last batch.
+    /// Whether `batches` may lack earlier batches that are in the log, because a snapshot keeps
+    /// only the last batch.
     pub(super) may_lack_batches: bool,
     pub(super) last_timestamp: WallMillis,
-    /// The coordinator epoch in the producer's last transaction marker, or -1 if no marker is known.
+    /// The coordinator epoch in the producer's last transaction marker, or -1 if no marker is
+    /// known.
     pub(super) coordinator_epoch: i32,
     pub(super) txn_first_offset: Option<Offset>,
-    /// The offset of the last `TxnVersion::V1` marker that this replica, as the leader, appended for the producer. The marker invalidates
-    /// any transaction verification (KIP-890) that began earlier. Snapshots do not store this field.
+    /// The offset of the last `TxnVersion::V1` marker that this replica, as the leader, appended
+    /// for the producer. The marker invalidates any transaction verification (KIP-890) that began
+    /// earlier. Snapshots do not store this field.
     pub(super) last_v1_marker: Option<Offset>,
 }
 
@@ -133,7 +140,8 @@ impl ProducerEntry {
         self.last_timestamp
     }
 
-    /// The epoch of the coordinator that wrote the producer's last transaction marker, or -1 if no marker is known.
+    /// The epoch of the coordinator that wrote the producer's last transaction marker, or -1 if no
+    /// marker is known.
     pub const fn coordinator_epoch(&self) -> i32 {
         self.coordinator_epoch
     }
@@ -144,8 +152,9 @@ impl ProducerEntry {
     }
 
     pub(super) fn find_duplicate(&self, append: &ProducerAppend) -> Option<AppendedBatch> {
-        // A leader that had forgotten the producer may have appended its retries again. An older copy of the next batch must not count
-        // then, or the sequence would stay behind and the batch after it would be out of order.
+        // A leader that had forgotten the producer may have appended its retries again. An older
+        // copy of the next batch must not count then, or the sequence would stay behind and the
+        // batch after it would be out of order.
         let is_next = self.last_sequence().map(Sequence::next) == Some(append.first_sequence);
         if self.epoch != Some(append.epoch) || is_next {
             return None;
@@ -157,16 +166,18 @@ impl ProducerEntry {
         self.batches.iter().find(is_same).map(|batch| batch.at)
     }
 
-    /// The offset below which to search the log for this producer's recent batches, or `None` if no search is needed.
-    /// An entry that was loaded from a snapshot may need the search, because a snapshot keeps only the last batch.
+    /// The offset below which to search the log for this producer's recent batches, or `None` if no
+    /// search is needed. An entry that was loaded from a snapshot may need the search, because a
+    /// snapshot keeps only the last batch.
     pub(super) fn missing_batches_end_offset(&self) -> Option<Offset> {
         let earliest = self.batches.first()?;
         let has_room = self.batches.len() < REMEMBERED_BATCHES_MAX;
         (self.may_lack_batches && has_room).then_some(earliest.at.base_offset)
     }
 
-    /// Restores the producer's recent batches from the log, because a snapshot stores only the last one. `earlier` must yield this
-    /// producer's batches below [`Self::missing_batches_end_offset`], newest first. It is read only as far as necessary.
+    /// Restores the producer's recent batches from the log, because a snapshot stores only the last
+    /// one. `earlier` must yield this producer's batches below
+    /// [`Self::missing_batches_end_offset`], newest first. It is read only as far as necessary.
     pub(super) fn reload_recent_batches(&mut self, earlier: impl Iterator<Item = BatchHeader>) {
         let mut appends = earlier.filter_map(|it| Some((ProducerAppend::of(&it)?, it)));
         while self.missing_batches_end_offset().is_some()
@@ -195,8 +206,9 @@ impl ProducerEntry {
         }
     }
 
-    /// An unknown producer may start at any sequence number, because retention may have removed its earlier batches. A known producer must
-    /// continue its sequence, or start a new epoch at sequence 0.
+    /// An unknown producer may start at any sequence number, because retention may have removed its
+    /// earlier batches. A known producer must continue its sequence, or start a new epoch at
+    /// sequence 0.
     pub(super) fn check_sequence(&self, append: &ProducerAppend) -> Result<(), ProducerError> {
         let Some(epoch) = self.epoch else {
             return Ok(());
@@ -232,8 +244,8 @@ impl ProducerEntry {
         if let Some(append) = ProducerAppend::of(header) {
             self.apply_append(&append, at);
         } else {
-            // Without a sequence number, the batch cannot be remembered for duplicate detection. Update only the epoch, the timestamp and
-            // the open transaction.
+            // Without a sequence number, the batch cannot be remembered for duplicate detection.
+            // Update only the epoch, the timestamp and the open transaction.
             self.switch_to_epoch(header.producer_epoch());
             self.update_timestamp_and_txn_start(at, header.attributes().is_transactional());
         }
@@ -245,7 +257,8 @@ impl ProducerEntry {
             self.batches.remove(0);
         }
         if self.batches.capacity() == 0 {
-            // Allocate room for only one batch. In a partition with very many producers, most never send a second batch.
+            // Allocate room for only one batch. In a partition with very many producers, most never
+            // send a second batch.
             self.batches.reserve_exact(1);
         }
         let ProducerAppend {

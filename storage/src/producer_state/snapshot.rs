@@ -69,7 +69,8 @@ pub(super) const fn encoded_size(count: usize) -> usize {
     HEADER_SIZE + count * ENTRY_SIZE
 }
 
-/// Encodes a producer snapshot file. `entries` must yield exactly `count` producers, in ascending order of id.
+/// Encodes a producer snapshot file. `entries` must yield exactly `count` producers, in ascending
+/// order of id.
 pub(super) fn encode<'a>(
     count: usize,
     entries: impl Iterator<Item = (ProducerId, &'a ProducerEntry)>,
@@ -102,8 +103,8 @@ pub(super) fn encode<'a>(
     out
 }
 
-/// Reads a snapshot of `size` bytes, and calls `each` for every entry. The CRC is checked last, so after an error the caller must discard
-/// the entries that it has received.
+/// Reads a snapshot of `size` bytes, and calls `each` for every entry. The CRC is checked last, so
+/// after an error the caller must discard the entries that it has received.
 pub(super) fn read(
     mut source: impl Read,
     size: u64,

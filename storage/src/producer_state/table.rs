@@ -1,7 +1,8 @@
 //! A table of a partition's producers, sorted by id and stored in copy-on-write pages.
 //!
-//! A partition may have millions of producers. Cloning the table copies only one reference for each page, and expiry visits only the pages
-//! that may hold an expired producer. So neither cloning nor expiry blocks the partition's writer for long.
+//! A partition may have millions of producers. Cloning the table copies only one reference for each
+//! page, and expiry visits only the pages that may hold an expired producer. So neither cloning nor
+//! expiry blocks the partition's writer for long.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,9 @@ use crate::time::WallMillis;
 
 const PAGE_SLOTS_MAX: usize = 128;
 
-/// The earliest and latest time at which this broker may have received a batch. The batch's timestamp is clamped to this range, and the
-/// result is taken as the producer's last activity, which determines when the producer expires.
+/// The earliest and latest time at which this broker may have received a batch. The batch's
+/// timestamp is clamped to this range, and the result is taken as the producer's last activity,
+/// which determines when the producer expires.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ArrivalTimeRange {
     pub(crate) earliest: WallMillis,
@@ -51,7 +53,8 @@ struct ProducerSlot {
 }
 
 impl ProducerSlot {
-    /// The time from which the producer's expiry counts. Returns `MAX` during an open transaction, so that the producer does not expire.
+    /// The time from which the producer's expiry counts. Returns `MAX` during an open transaction,
+    /// so that the producer does not expire.
     fn idle_since(&self) -> WallMillis {
         match self.entry.txn_first_offset {
             Some(_) => WallMillis::MAX,
@@ -62,7 +65,8 @@ impl ProducerSlot {
 
 #[derive(Clone, Debug)]
 struct Page {
-    /// A lower bound on the producer ids in this page. The bound is greater than all producer ids in the previous page.
+    /// A lower bound on the producer ids in this page. The bound is greater than all producer ids
+    /// in the previous page.
     first: ProducerId,
     /// A lower bound on the `idle_since` of all producers in this page.
     idle_since: WallMillis,
@@ -86,7 +90,8 @@ impl Page {
         }
         let lower = Arc::make_mut(&mut self.slots);
         let upper = lower.split_off(PAGE_SLOTS_MAX / 2);
-        // Free the lower half's spare capacity. New producers mostly have higher ids, so this half is unlikely to grow again.
+        // Free the lower half's spare capacity. New producers mostly have higher ids, so this half
+        // is unlikely to grow again.
         lower.shrink_to_fit();
         Some(Self {
             first: upper.first()?.id,
@@ -111,11 +116,13 @@ impl Page {
 pub(super) struct ProducerTable {
     pages: Vec<Page>,
     len: usize,
-    /// The arrival time of the current batch, from which [`Self::update`] computes the producer's `last_seen`.
+    /// The arrival time of the current batch, from which [`Self::update`] computes the producer's
+    /// `last_seen`.
     pub(super) received: ArrivalTimeRange,
 }
 
-/// The comparison ignores when producers were last seen, because those times differ between replicas.
+/// The comparison ignores when producers were last seen, because those times differ between
+/// replicas.
 impl PartialEq for ProducerTable {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter())
@@ -161,21 +168,22 @@ impl ProducerTable {
     }
 
     /// Returns the producer's entry for modification, without refreshing `last_seen`.
-    /// To open or end a transaction, use `update` instead. That changes when the producer can expire, so `Page::idle_since` must be
-    /// updated.
+    /// To open or end a transaction, use `update` instead. That changes when the producer can
+    /// expire, so `Page::idle_since` must be updated.
     pub(super) fn get_mut(&mut self, id: ProducerId) -> Option<&mut ProducerEntry> {
         self.slot_mut(id).map(|slot| &mut slot.entry)
     }
 
-    /// Raises the producer's last-seen time to at least `time`. Does nothing if the producer is unknown.
+    /// Raises the producer's last-seen time to at least `time`. Does nothing if the producer is
+    /// unknown.
     pub(super) fn postpone_expiry(&mut self, id: ProducerId, time: WallMillis) {
         if let Some(slot) = self.slot_mut(id) {
             slot.last_seen = slot.last_seen.max(time);
         }
     }
 
-    /// Applies `change` to a producer, adding the producer if necessary. Also updates the producer's last-seen time, based on when the
-    /// current batch arrived ([`Self::received`]).
+    /// Applies `change` to a producer, adding the producer if necessary. Also updates the
+    /// producer's last-seen time, based on when the current batch arrived ([`Self::received`]).
     pub(super) fn update<T>(
         &mut self,
         id: ProducerId,
@@ -211,14 +219,15 @@ impl ProducerTable {
         result
     }
 
-    /// A lower bound on `ProducerSlot::idle_since` over all producers. It may be below the minimum, as an append does not recompute the
-    /// minimum that each page caches.
+    /// A lower bound on `ProducerSlot::idle_since` over all producers. It may be below the minimum,
+    /// as an append does not recompute the minimum that each page caches.
     pub(super) fn idle_since_lower_bound(&self) -> WallMillis {
         let oldest = self.pages.iter().map(|page| page.idle_since).min();
         oldest.unwrap_or(WallMillis::MAX)
     }
 
-    /// Removes the expired producers from up to `pages_max` pages, and returns how many producers were removed.
+    /// Removes the expired producers from up to `pages_max` pages, and returns how many producers
+    /// were removed.
     pub(super) fn remove_expired(
         &mut self,
         now: WallMillis,
@@ -236,8 +245,8 @@ impl ProducerTable {
         removed
     }
 
-    /// Calls `keeps` for each producer whose id is below `end`, and removes the producer if the result is false. `keeps` must not open or
-    /// end a transaction.
+    /// Calls `keeps` for each producer whose id is below `end`, and removes the producer if the
+    /// result is false. `keeps` must not open or end a transaction.
     pub(super) fn retain_among_ids_below(
         &mut self,
         end: i64,
@@ -279,7 +288,8 @@ mod tests {
         table.iter().map(|(id, _)| id.get()).collect()
     }
 
-    /// Builds a table in which producer N was last seen at N milliseconds. The producers are added out of order.
+    /// Builds a table in which producer N was last seen at N milliseconds. The producers are added
+    /// out of order.
     fn table_with_many_producers() -> ProducerTable {
         let mut table = ProducerTable::new();
         for raw in (1..=PRODUCER_COUNT).map(|step| step * 2999 % PRODUCER_COUNT) {

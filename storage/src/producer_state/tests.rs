@@ -1,4 +1,5 @@
-//! Tests of the producer state, including a comparison with a model that remembers every appended batch.
+//! Tests of the producer state, including a comparison with a model that remembers every appended
+//! batch.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,8 @@ fn sequence(raw: i32) -> Sequence {
     Sequence::from_wire(raw).unwrap()
 }
 
-/// Describes a batch of producer 7 that has `count` records and begins at the sequence number `first`.
+/// Describes a batch of producer 7 that has `count` records and begins at the sequence number
+/// `first`.
 fn producer_append(at_epoch: i16, first: i32, count: u32) -> ProducerAppend {
     ProducerAppend {
         id: id(7),
@@ -186,7 +188,8 @@ fn sequences_continue_after_wrapping() {
     );
 }
 
-/// A staged batch is accepted but not yet written. The sequence check and the duplicate check must both take it into account.
+/// A staged batch is accepted but not yet written. The sequence check and the duplicate check must
+/// both take it into account.
 #[test]
 fn a_staged_batch_affects_later_checks_but_not_the_committed_state() {
     let mut states = ProducerStates::new(Offset::ZERO);
@@ -407,7 +410,8 @@ fn to_check_outcome(found: Result<Verdict, ProducerError>) -> CheckOutcome {
     }
 }
 
-/// A batch that a producer may send: its next batch, a retry, or a batch with another epoch or a sequence gap.
+/// A batch that a producer may send: its next batch, a retry, or a batch with another epoch or a
+/// sequence gap.
 #[derive(Clone, Debug)]
 struct ProduceAttempt {
     producer: i64,
@@ -466,8 +470,9 @@ impl ProduceAttempt {
 }
 
 proptest! {
-    /// Each element of `groups` is one log write of several batches, and some of the writes fail. For each batch, `ProducerStates::check`
-    /// must give the same result as `ReferenceModel`. At the end, replaying the written batches must produce the same producer state.
+    /// Each element of `groups` is one log write of several batches, and some of the writes fail.
+    /// For each batch, `ProducerStates::check` must give the same result as `ReferenceModel`. At
+    /// the end, replaying the written batches must produce the same producer state.
     #[test]
     fn producer_checks_match_a_model_that_keeps_every_batch(
         groups in vec((vec(any_attempt(), 1..6), prop::bool::weighted(0.8)), 1..25),

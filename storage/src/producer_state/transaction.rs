@@ -1,8 +1,10 @@
-//! The checks that a leader makes before a batch begins or ends a transaction in its partition (KIP-890).
+//! The checks that a leader makes before a batch begins or ends a transaction in its partition
+//! (KIP-890).
 //!
-//! - A batch that begins a transaction normally needs a verification: the coordinator confirms that the partition belongs to the
-//!   transaction. If a marker ends the transaction in the meantime, the batch is refused. Without these checks, a late batch could open a
-//!   transaction that never ends, and block `read_committed` consumers forever.
+//! - A batch that begins a transaction normally needs a verification: the coordinator confirms that
+//!   the partition belongs to the transaction. If a marker ends the transaction in the meantime,
+//!   the batch is refused. Without these checks, a late batch could open a transaction that never
+//!   ends, and block `read_committed` consumers forever.
 //! - Invariant C4: a marker with an outdated producer epoch or coordinator epoch is refused.
 
 use super::{ProducerAppend, ProducerEntry, ProducerError, ProducerStates, StagedProducers};
@@ -16,18 +18,20 @@ pub enum TxnVersion {
     /// A producer keeps its epoch from one transaction to the next.
     #[default]
     V1,
-    /// Each transaction has its own producer epoch, and the markers that end it carry the next epoch.
+    /// Each transaction has its own producer epoch, and the markers that end it carry the next
+    /// epoch.
     V2,
 }
 
-/// For a transactional batch, the version of the transaction protocol and whether the coordinator has verified the transaction.
-/// Non-transactional batches use the default value.
+/// For a transactional batch, the version of the transaction protocol and whether the coordinator
+/// has verified the transaction. Non-transactional batches use the default value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TxnContext {
     /// The transaction protocol of the request that carried the batch.
     pub version: TxnVersion,
-    /// The log end offset just before the broker asked the coordinator to verify the transaction. `None` means that the batch is not
-    /// verified. `Offset::MAX` means that verification is disabled.
+    /// The log end offset just before the broker asked the coordinator to verify the transaction.
+    /// `None` means that the batch is not verified. `Offset::MAX` means that verification is
+    /// disabled.
     pub verified_from: Option<Offset>,
 }
 
@@ -45,8 +49,9 @@ pub struct MarkerAppend {
 }
 
 impl ProducerStates {
-    /// Checks that a transactional batch either continues an open transaction or is allowed to begin a new transaction.
-    /// Call this after [`Self::check`] has returned `Verdict::New` for the batch.
+    /// Checks that a transactional batch either continues an open transaction or is allowed to
+    /// begin a new transaction. Call this after [`Self::check`] has returned `Verdict::New` for the
+    /// batch.
     ///
     /// # Errors
     /// [`ProducerError::NotVerified`], or [`ProducerError::OutOfOrderSequence`].
@@ -66,7 +71,8 @@ impl ProducerStates {
         if !context.verified_from.is_some_and(is_verified) {
             return Err(ProducerError::NotVerified { id });
         }
-        // Each `V2` transaction starts at sequence 0. If a new producer starts at a higher sequence, its first batch is missing.
+        // Each `V2` transaction starts at sequence 0. If a new producer starts at a higher
+        // sequence, its first batch is missing.
         let is_first = entry.is_none() && context.version == TxnVersion::V2;
         if is_first && append.first_sequence != Sequence::ZERO {
             return Err(ProducerError::OutOfOrderSequence {
@@ -78,8 +84,8 @@ impl ProducerStates {
         Ok(())
     }
 
-    /// Refuses a transaction marker whose producer epoch or coordinator epoch is stale. The check uses the producer's state as it will be
-    /// once the batches in `staged` have been written.
+    /// Refuses a transaction marker whose producer epoch or coordinator epoch is stale. The check
+    /// uses the producer's state as it will be once the batches in `staged` have been written.
     ///
     /// # Errors
     /// [`ProducerError::InvalidEpoch`], [`ProducerError::CoordinatorFenced`].
@@ -93,10 +99,12 @@ impl ProducerStates {
         let Some(entry) = self.staged_or_committed_entry(staged, id) else {
             return Ok(());
         };
-        // A `V2` marker carries the epoch of its transaction plus 1. So if the open transaction has the marker's epoch, the marker belongs
-        // to the previous transaction and must be refused. The maximum epoch is exempt, because it cannot be bumped.
+        // A `V2` marker carries the epoch of its transaction plus 1. So if the open transaction has
+        // the marker's epoch, the marker belongs to the previous transaction and must be refused.
+        // The maximum epoch is exempt, because it cannot be bumped.
         //
-        // If no transaction is open, a marker with the current epoch is a harmless retry (KAFKA-19999).
+        // If no transaction is open, a marker with the current epoch is a harmless retry
+        // (KAFKA-19999).
         let is_of_earlier_transaction = append.version == TxnVersion::V2
             && entry.open_epoch() == Some(found)
             && found != ProducerEpoch::MAX;
@@ -115,7 +123,8 @@ impl ProducerStates {
 }
 
 impl StagedProducers {
-    /// Stages a marker that has passed [`ProducerStates::check_marker`], with the offset and timestamp that it will get.
+    /// Stages a marker that has passed [`ProducerStates::check_marker`], with the offset and
+    /// timestamp that it will get.
     pub fn add_marker(
         &mut self,
         states: &ProducerStates,
@@ -124,9 +133,10 @@ impl StagedProducers {
     ) {
         let entry = self.get_or_copy_entry(states, append.id);
         entry.end_txn(Some(append.epoch), append.marker, timestamp);
-        // A batch can be verified before the marker but arrive after it. In transaction protocol `V1`, record the marker's offset, so that
-        // `check_in_transaction` refuses such a batch. In `V2`, the marker bumps the producer epoch, which already fences the batch.
-        // Recording the offset there could wrongly refuse the producer's next transaction.
+        // A batch can be verified before the marker but arrive after it. In transaction protocol
+        // `V1`, record the marker's offset, so that `check_in_transaction` refuses such a batch. In
+        // `V2`, the marker bumps the producer epoch, which already fences the batch. Recording the
+        // offset there could wrongly refuse the producer's next transaction.
         if append.version == TxnVersion::V1 {
             entry.last_v1_marker = Some(offset);
         }

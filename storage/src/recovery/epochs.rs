@@ -1,7 +1,8 @@
-//! Loads a log's leader epochs from the checkpoint file, and reads any missing epochs from the batches.
+//! Loads a log's leader epochs from the checkpoint file, and reads any missing epochs from the
+//! batches.
 //!
-//! Invariant R6: a log must know the epochs of all its records. Without them, a follower could not find where its log diverges from the
-//! leader's.
+//! Invariant R6: a log must know the epochs of all its records. Without them, a follower could not
+//! find where its log diverges from the leader's.
 
 use std::io;
 
@@ -13,13 +14,15 @@ use crate::fs::OpenMode;
 use crate::log::files::ignore_missing;
 use crate::segment::scan::HeaderScan;
 
-/// The size limit for reading the leader epoch checkpoint. With one line per election, a larger file is implausible and counts as damaged.
+/// The size limit for reading the leader epoch checkpoint. With one line per election, a larger
+/// file is implausible and counts as damaged.
 const CHECKPOINT_BYTES_MAX: u64 = 16 << 20;
 
 const DAMAGED_CHECKPOINT_WARNING: &str =
     "the checkpoint of leader epochs is damaged: they are read from the batches";
 
-/// A log's leader epochs. `all` combines the epochs in the checkpoint file with the epochs that were read from batches.
+/// A log's leader epochs. `all` combines the epochs in the checkpoint file with the epochs that
+/// were read from batches.
 #[derive(Debug)]
 pub(super) struct LoadedEpochs {
     pub(super) all: EpochCache,
@@ -27,10 +30,12 @@ pub(super) struct LoadedEpochs {
     pub(super) written: EpochCache,
 }
 
-/// Loads the leader epochs from the checkpoint file. If the checkpoint does not reach back to `log_start`, reads the earlier epochs from
-/// the batches. `segments` yields each segment's base offset and size.
+/// Loads the leader epochs from the checkpoint file. If the checkpoint does not reach back to
+/// `log_start`, reads the earlier epochs from the batches. `segments` yields each segment's base
+/// offset and size.
 ///
-/// The checkpoint can lack early epochs if, for example, the file was damaged or a crash has undone an advance of the log start.
+/// The checkpoint can lack early epochs if, for example, the file was damaged or a crash has undone
+/// an advance of the log start.
 pub(super) fn load_or_rebuild(
     context: &LogContext,
     log_start: Offset,
@@ -60,8 +65,8 @@ pub(crate) fn read_checkpoint(home: &SegmentDir) -> Result<EpochCache, OpenError
             EpochCache::new()
         })),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(EpochCache::new()),
-        // Log at info level, because a checksum mismatch has harmless causes too: a crash between writing the file and its checksum, or
-        // an older release that writes no checksums.
+        // Log at info level, because a checksum mismatch has harmless causes too: a crash between
+        // writing the file and its checksum, or an older release that writes no checksums.
         Err(error) if is_corruption_error(&error) => {
             tracing::info!(path = %path.display(), %error, "the leader epochs are read from the batches instead of their checkpoint");
             Ok(EpochCache::new())
@@ -70,10 +75,12 @@ pub(crate) fn read_checkpoint(home: &SegmentDir) -> Result<EpochCache, OpenError
     }
 }
 
-/// Infers the log start offset from the leader epoch checkpoint. `first` is the base offset of the first segment on disk.
+/// Infers the log start offset from the leader epoch checkpoint. `first` is the base offset of the
+/// first segment on disk.
 ///
-/// Retention trims the checkpoint before it deletes a segment. So if the checkpoint starts at or above `first`, the earlier segments were
-/// deleted on purpose, and the checkpoint's start is returned. Otherwise the result is `None`.
+/// Retention trims the checkpoint before it deletes a segment. So if the checkpoint starts at or
+/// above `first`, the earlier segments were deleted on purpose, and the checkpoint's start is
+/// returned. Otherwise the result is `None`.
 pub(crate) fn infer_log_start(
     home: &SegmentDir,
     first: Offset,
@@ -85,7 +92,8 @@ pub(crate) fn infer_log_start(
         .filter(|start| *start >= first))
 }
 
-/// Trims a closed log's leader epoch checkpoint to the new log start offset `start`. The caller syncs the directory.
+/// Trims a closed log's leader epoch checkpoint to the new log start offset `start`. The caller
+/// syncs the directory.
 pub(crate) fn trim_checkpoint_start(home: &SegmentDir, start: Offset) -> Result<(), OpenError> {
     let mut epochs = read_checkpoint(home)?;
     if epochs.truncate_from_start(start) {
@@ -97,8 +105,9 @@ pub(crate) fn trim_checkpoint_start(home: &SegmentDir, start: Offset) -> Result<
     Ok(())
 }
 
-/// Writes `epochs` to the checkpoint file, unless the file already holds exactly these epochs. An unchanged file needs no sync, because
-/// it was synced when it was written. The caller syncs the directory.
+/// Writes `epochs` to the checkpoint file, unless the file already holds exactly these epochs. An
+/// unchanged file needs no sync, because it was synced when it was written. The caller syncs the
+/// directory.
 pub(crate) fn write_checkpoint_if_changed(
     home: &SegmentDir,
     epochs: &EpochCache,
@@ -114,7 +123,8 @@ pub(crate) fn write_checkpoint_if_changed(
     }
 }
 
-/// Removes the leader epoch checkpoint. The epochs are rebuilt from the batches when the log is next opened.
+/// Removes the leader epoch checkpoint. The epochs are rebuilt from the batches when the log is
+/// next opened.
 pub(super) fn remove_checkpoint(home: &SegmentDir) -> Result<(), Fault> {
     ignore_missing(home.fs.remove(&home.dir.join(LEADER_EPOCH_FILE))).map_err(Fault::from_io_error)
 }
@@ -139,8 +149,8 @@ fn read_epochs_from_batches(
             if header.base_offset() >= end {
                 break;
             }
-            // Ignore an epoch that is lower than the previous one. This can occur in an empty batch that stands in for lost records,
-            // because such a batch has only a guessed epoch.
+            // Ignore an epoch that is lower than the previous one. This can occur in an empty batch
+            // that stands in for lost records, because such a batch has only a guessed epoch.
             let is_rising = |epoch: &_| epochs.latest().is_none_or(|latest| latest.epoch <= *epoch);
             if let Some(epoch) = header.leader_epoch().filter(is_rising) {
                 epochs.assign(epoch, header.base_offset());

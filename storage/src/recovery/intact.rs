@@ -1,9 +1,12 @@
-//! Finds out which batches of a damaged segment are intact, and which offsets are lost. This module does not modify any file.
+//! Finds out which batches of a damaged segment are intact, and which offsets are lost. This module
+//! does not modify any file.
 //!
-//! - An intact batch has a valid CRC. The CRC does not cover the base offset or the leader epoch, so these fields are checked against the
-//!   neighbouring batches, the offset index and the leader epoch checkpoint.
-//! - Damage that begins at or above the recovery point counts as an interrupted write (a torn tail), and all later batches are dropped.
-//!   Damage below the recovery point leaves a range of lost offsets (a hole).
+//! - An intact batch has a valid CRC. The CRC does not cover the base offset or the leader epoch,
+//!   so these fields are checked against the neighbouring batches, the offset index and the leader
+//!   epoch checkpoint.
+//! - Damage that begins at or above the recovery point counts as an interrupted write (a torn
+//!   tail), and all later batches are dropped. Damage below the recovery point leaves a range of
+//!   lost offsets (a hole).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +23,8 @@ use crate::segment::{FileKind, Segment, SegmentDir};
 
 const READ_CHUNK_BYTES: usize = 1 << 20;
 
-/// The offsets and leader epochs that a segment's batches must agree with. These values come from outside the segment's file.
+/// The offsets and leader epochs that a segment's batches must agree with. These values come from
+/// outside the segment's file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SegmentConstraints<'a> {
     pub(crate) base: Offset,
@@ -45,9 +49,11 @@ pub(crate) type Hole = (Range<Offset>, Option<LeaderEpoch>);
 pub(crate) struct SegmentAnalysis {
     pub(crate) pieces: Vec<IntactRange>,
     pub(crate) holes: Vec<Hole>,
-    /// Whether the leader epoch checkpoint is considered wrong, because two or more consecutive batches contradict it.
+    /// Whether the leader epoch checkpoint is considered wrong, because two or more consecutive
+    /// batches contradict it.
     pub(crate) are_epochs_wrong: bool,
-    /// If true, the file is damaged at or above the recovery point, and `pieces` omits everything after the damage, even intact batches.
+    /// If true, the file is damaged at or above the recovery point, and `pieces` omits everything
+    /// after the damage, even intact batches.
     pub(crate) has_cut_tail: bool,
 }
 
@@ -58,16 +64,18 @@ struct ContiguousBatches {
     offsets: Range<Offset>,
     epoch: Option<LeaderEpoch>,
     is_single: bool,
-    /// Whether these batches directly follow zeroed bytes. If so, the zeros may extend into the first batch's base offset. The CRC would
-    /// not reveal that, because it does not include the base offset.
+    /// Whether these batches directly follow zeroed bytes. If so, the zeros may extend into the
+    /// first batch's base offset. The CRC would not reveal that, because it does not include the
+    /// base offset.
     is_after_zeros: bool,
-    /// Whether the offsets of these batches agree with an adjacent batch, the offset index, or the segment's start or end offset. A valid
-    /// CRC is not enough, because it does not cover a batch's base offset.
+    /// Whether the offsets of these batches agree with an adjacent batch, the offset index, or the
+    /// segment's start or end offset. A valid CRC is not enough, because it does not cover a
+    /// batch's base offset.
     is_confirmed: bool,
 }
 
-/// Reads a whole segment, and finds its intact batches and its lost offsets. `file` holds the segment's file and the file's size,
-/// or is `None` if the file is missing.
+/// Reads a whole segment, and finds its intact batches and its lost offsets. `file` holds the
+/// segment's file and the file's size, or is `None` if the file is missing.
 pub(crate) fn analyze_segment(
     home: &Arc<SegmentDir>,
     constraints: SegmentConstraints<'_>,
@@ -109,7 +117,8 @@ fn find_contiguous_batches(
     let index_crc = home
         .checksums
         .expected_crc(&FileKind::OffsetIndex.file_name(base));
-    // Trust the offset index only if it has a checksum. In that case the loop below skips any batch that contradicts the index.
+    // Trust the offset index only if it has a checksum. In that case the loop below skips any batch
+    // that contradicts the index.
     let is_index_guarded = index_crc
         .map_err(|source| ScanError::Io {
             position: 0,
@@ -141,8 +150,9 @@ fn find_contiguous_batches(
         if is_index_guarded && is_as_indexed == Some(false) {
             continue;
         }
-        // A batch that starts at `next`, the next segment's base offset, always begins a new run of contiguous batches. Batches from that
-        // offset on are left over from a truncation. Keeping them in a separate run allows them to be dropped without the earlier batches.
+        // A batch that starts at `next`, the next segment's base offset, always begins a new run of
+        // contiguous batches. Batches from that offset on are left over from a truncation. Keeping
+        // them in a separate run allows them to be dropped without the earlier batches.
         match runs.last_mut().filter(|_| Some(offsets.start) != next) {
             Some(run)
                 if (run.bytes.end, run.offsets.end, run.epoch)
@@ -170,7 +180,8 @@ fn is_preceded_by_zero_bytes(file: &dyn File, position: u64) -> Result<bool, Sca
     Ok(before == [0; 8])
 }
 
-/// The file position of the first intact batch after the damaged batch at position `damaged`, or `None` if no intact batch follows.
+/// The file position of the first intact batch after the damaged batch at position `damaged`, or
+/// `None` if no intact batch follows.
 pub(crate) fn next_intact_batch_position(
     file: &dyn File,
     damaged: u64,
@@ -200,7 +211,8 @@ pub(crate) fn next_intact_batch_position(
             };
             let end = position + header.size() as u64;
             if position == damaged {
-                // First try to skip the damaged batch by its length field. A bytewise search could mistake a record's value for a batch.
+                // First try to skip the damaged batch by its length field. A bytewise search could
+                // mistake a record's value for a batch.
                 if end == size {
                     return Ok(None);
                 }
@@ -218,7 +230,8 @@ pub(crate) fn next_intact_batch_position(
     }
 }
 
-/// Whether the header's fields have plausible values. Random bytes almost never pass, so the search for a batch computes few CRCs.
+/// Whether the header's fields have plausible values. Random bytes almost never pass, so the search
+/// for a batch computes few CRCs.
 fn is_header_plausible(header: &BatchHeader) -> bool {
     let is_counted =
         (0..=i64::from(header.last_offset_delta()) + 1).contains(&header.record_count().into());
@@ -257,7 +270,8 @@ impl SegmentConstraints<'_> {
         known.is_some() && known != run.epoch
     }
 
-    /// Whether the offsets of the batches in `run` are plausible for this segment. `before` is the last run that was accepted.
+    /// Whether the offsets of the batches in `run` are plausible for this segment. `before` is the
+    /// last run that was accepted.
     fn are_offsets_possible(
         &self,
         run: &ContiguousBatches,
@@ -265,8 +279,9 @@ impl SegmentConstraints<'_> {
     ) -> bool {
         let is_inside =
             run.offsets.start >= self.base && self.next.is_none_or(|next| run.offsets.end <= next);
-        // In the last segment, some batch must end exactly at the recovery point. If the previous batch ends below that point and the
-        // very next one ends above it, the latter probably has a damaged base offset.
+        // In the last segment, some batch must end exactly at the recovery point. If the previous
+        // batch ends below that point and the very next one ends above it, the latter probably has
+        // a damaged base offset.
         let (position, offset) = before.map_or((0, self.base), |before| {
             (before.bytes.end, before.offsets.end)
         });
@@ -278,12 +293,13 @@ impl SegmentConstraints<'_> {
     }
 }
 
-/// Appends `run`, a sequence of contiguous batches, to `kept`. If `run` conflicts with the last run in `kept`, at least one of the two
-/// is dropped:
+/// Appends `run`, a sequence of contiguous batches, to `kept`. If `run` conflicts with the last run
+/// in `kept`, at least one of the two is dropped:
 ///
-/// - If their offsets overlap, a run survives only if other evidence, such as the offset index, confirms its offsets (`is_confirmed`).
-///   If both runs are confirmed, the earlier one wins.
-/// - If they do not overlap but the leader epoch decreases, the earlier run wins, unless it is a single batch.
+/// - If their offsets overlap, a run survives only if other evidence, such as the offset index,
+///   confirms its offsets (`is_confirmed`). If both runs are confirmed, the earlier one wins.
+/// - If they do not overlap but the leader epoch decreases, the earlier run wins, unless it is a
+///   single batch.
 fn push_resolving_conflicts(kept: &mut Vec<ContiguousBatches>, run: ContiguousBatches) {
     while let Some(last) = kept.last() {
         let overlaps = run.offsets.start < last.offsets.end;

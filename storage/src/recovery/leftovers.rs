@@ -1,4 +1,5 @@
-//! Lists a log's files. First finishes any segment swap that a crash interrupted, and removes temporary files.
+//! Lists a log's files. First finishes any segment swap that a crash interrupted, and removes
+//! temporary files.
 
 use super::{Fault, FileKind, Offset, OpenError, ReadError, SegmentDir};
 use crate::compact::swap::{CLEANED_SUFFIX, INDEX_KINDS, SWAP_SUFFIX};
@@ -27,7 +28,8 @@ impl LogFileListing {
     }
 }
 
-/// Lists a log's directory. First replaces old segments with any pending `.log.swap` files, and deletes leftover temporary files.
+/// Lists a log's directory. First replaces old segments with any pending `.log.swap` files, and
+/// deletes leftover temporary files.
 pub(super) fn clean_up_and_list_files(home: &SegmentDir) -> Result<LogFileListing, OpenError> {
     let entries = home.fs.list(&home.dir).map_err(Fault::from_io_error)?;
     let mut files = Vec::new();
@@ -65,10 +67,11 @@ fn remove_if_exists(home: &SegmentDir, name: &str) -> Result<(), Fault> {
     ignore_missing(home.fs.remove(&home.dir.join(name))).map_err(Fault::from_io_error)
 }
 
-/// Finishes a compaction that a crash interrupted: the compacted `.swap` file at `base` replaces the segments that it was made from.
-/// See `compact::swap`.
+/// Finishes a compaction that a crash interrupted: the compacted `.swap` file at `base` replaces
+/// the segments that it was made from. See `compact::swap`.
 ///
-/// The `.swap` file spans the same offsets as those segments, so every segment that starts within its offsets is one of them.
+/// The `.swap` file spans the same offsets as those segments, so every segment that starts within
+/// its offsets is one of them.
 fn finish_interrupted_segment_swap(
     home: &SegmentDir,
     base: Offset,

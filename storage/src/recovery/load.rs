@@ -1,7 +1,8 @@
 //! Loads a log that was closed cleanly.
 //!
-//! Loading does not scan the whole log. To detect a missing or shortened segment, it reads the batches after each segment's last index
-//! entry. It reads further batches if it must rebuild indexes, leader epochs or the producer state.
+//! Loading does not scan the whole log. To detect a missing or shortened segment, it reads the
+//! batches after each segment's last index entry. It reads further batches if it must rebuild
+//! indexes, leader epochs or the producer state.
 
 use std::sync::Arc;
 
@@ -20,7 +21,8 @@ use crate::segment::scan::{HeaderScan, ScanError, first_batch_max_timestamp};
 use crate::segment::{Segment, write_index_files};
 use crate::view::LogView;
 
-/// Loads a cleanly closed log. Returns `None` if its files do not match the recorded `state`, in which case the log needs recovery.
+/// Loads a cleanly closed log. Returns `None` if its files do not match the recorded `state`, in
+/// which case the log needs recovery.
 pub(crate) fn load(context: &LogContext, state: &LogState) -> Result<Option<LoadedLog>, OpenError> {
     let Some(mut found) = load_segments(context, state)? else {
         return Ok(None);
@@ -33,7 +35,8 @@ pub(crate) fn load(context: &LogContext, state: &LogState) -> Result<Option<Load
     let LoadedEpochs { mut all, written } = epochs::load_or_rebuild(context, log_start, sizes)?;
     all.truncate_from_end(state.log_end.next());
     all.truncate_from_start(log_start);
-    // If the latest leader epoch has no records yet, it can be missing from the checkpoint file. Restore it from `state`.
+    // If the latest leader epoch has no records yet, it can be missing from the checkpoint file.
+    // Restore it from `state`.
     if let Some(last) = state.last_epoch
         && all.latest().is_none_or(|latest| latest.epoch < last)
     {
@@ -42,8 +45,9 @@ pub(crate) fn load(context: &LogContext, state: &LogState) -> Result<Option<Load
     found.epochs = all;
     found.written_epochs = written;
     check_segment_end_offsets(&found.view())?;
-    // Drop the checksums of segments that no longer exist. Do this after `check_segment_end_offsets`: if that check detects a lost segment,
-    // the repair needs the checksum entries to find the segment's indexes.
+    // Drop the checksums of segments that no longer exist. Do this after
+    // `check_segment_end_offsets`: if that check detects a lost segment, the repair needs the
+    // checksum entries to find the segment's indexes.
     let has_segment = |base| {
         found
             .segments
@@ -68,7 +72,8 @@ pub(crate) fn load(context: &LogContext, state: &LogState) -> Result<Option<Load
     Ok(Some(found))
 }
 
-/// Loads the segments of a cleanly closed log. Unlike [`load`], this leaves the leader epochs and the producer state empty.
+/// Loads the segments of a cleanly closed log. Unlike [`load`], this leaves the leader epochs and
+/// the producer state empty.
 pub(crate) fn load_segments(
     context: &LogContext,
     state: &LogState,
@@ -80,12 +85,13 @@ pub(crate) fn load_segments(
     };
     let first = sealed.first().map_or(state.active_base, |(base, _)| *base);
     if sealed.is_empty() && active.is_none() {
-        // Create an empty segment file. Its name holds its base offset, so the log end offset is still known if the directory's journal,
-        // which `state` comes from, is lost.
+        // Create an empty segment file. Its name holds its base offset, so the log end offset is
+        // still known if the directory's journal, which `state` comes from, is lost.
         files::ensure_sole_segment_has_file(&context.home, 1, state.active_base)?;
     }
     let mut segments = Vec::with_capacity(sealed.len() + 1);
-    // A crash during retention can leave segments below the log start. They are loaded too, and the next retention pass deletes them.
+    // A crash during retention can leave segments below the log start. They are loaded too, and the
+    // next retention pass deletes them.
     for (base, size) in sealed {
         let is_indexed = listing.has_file(base, FileKind::OffsetIndex)
             && listing.has_file(base, FileKind::TimeIndex);
@@ -119,8 +125,8 @@ pub(crate) fn load_segments(
     }))
 }
 
-/// Checks that each segment ends at the next segment's base offset, and the last segment at the log end. Skips the segments that lie
-/// entirely below the log start.
+/// Checks that each segment ends at the next segment's base offset, and the last segment at the log
+/// end. Skips the segments that lie entirely below the log start.
 fn check_segment_end_offsets(view: &LogView) -> Result<(), ReadError> {
     for at in view.index_of_segment_containing(view.log_start)..view.segments.len() {
         let Some(segment) = view.segment_at_index(at) else {
@@ -140,8 +146,8 @@ fn check_segment_end_offsets(view: &LogView) -> Result<(), ReadError> {
                 }
             })
         } else if segment.size > 0 {
-            // Verify the last batches of the active segment. Their headers were used to rebuild the in-memory index, but have not been
-            // checked for damage yet.
+            // Verify the last batches of the active segment. Their headers were used to rebuild the
+            // in-memory index, but have not been checked for damage yet.
             segment.file().and_then(|file| {
                 let mut reader = VerifyingBatchReader::new(
                     view.expected_segment_contents(at, segment),
@@ -160,7 +166,8 @@ fn check_segment_end_offsets(view: &LogView) -> Result<(), ReadError> {
     Ok(())
 }
 
-/// The offset after a sealed segment's last batch. The scan starts at the last index entry, if there is one. No file is left open.
+/// The offset after a sealed segment's last batch. The scan starts at the last index entry, if
+/// there is one. No file is left open.
 fn read_sealed_end_offset(segment: &Segment, size: u64) -> Result<Offset, ScanError> {
     let open = |kind| segment.home().fs.open(&segment.path(kind), OpenMode::Read);
     let last_entry = || {
@@ -194,8 +201,8 @@ fn read_sealed_end_offset(segment: &Segment, size: u64) -> Result<Offset, ScanEr
 
 type SegmentFiles = (Vec<(Offset, u64)>, Option<Arc<dyn File>>);
 
-/// Returns the base offset and size of each sealed segment, and the active segment's file if it exists. Returns `None` if the files
-/// do not match the recorded `state`.
+/// Returns the base offset and size of each sealed segment, and the active segment's file if it
+/// exists. Returns `None` if the files do not match the recorded `state`.
 fn find_segment_files(
     context: &LogContext,
     state: &LogState,
@@ -219,8 +226,8 @@ fn find_segment_files(
         match base.cmp(&state.active_base) {
             std::cmp::Ordering::Less => sealed.push((*base, size)),
             std::cmp::Ordering::Equal if size == state.active_size => active = Some(file),
-            // The active segment has an unexpected size, or a later segment exists. `state` may be stale after a power failure, so the log
-            // needs recovery.
+            // The active segment has an unexpected size, or a later segment exists. `state` may be
+            // stale after a power failure, so the log needs recovery.
             _ => return Ok(None),
         }
     }
@@ -244,13 +251,15 @@ pub(super) fn rebuild_index(
         .map_err(Fault::from_io_error)?;
     let mut segment_state = ActiveSegmentState::new(base, &context.config.segment);
     add_batches_to_index(&mut segment_state, &*file, base, size, None)?;
-    // `add_batches_to_index` added the entries in ascending order, so closing the index cannot fail.
+    // `add_batches_to_index` added the entries in ascending order, so closing the index cannot
+    // fail.
     let _ = segment_state.index.close();
     write_index_files(&context.home, base, &segment_state.index)?;
     Ok(())
 }
 
-/// Rebuilds the writer's state of the active segment from its index files, and from the batches after the last index entry.
+/// Rebuilds the writer's state of the active segment from its index files, and from the batches
+/// after the last index entry.
 fn load_active_segment_state(
     context: &LogContext,
     state: &LogState,
@@ -314,7 +323,8 @@ fn add_batches_to_index(
     let mut scan = HeaderScan::new(file, from, size);
     let mut next = base;
     while let Some((position, header)) = scan.next().map_err(fault)? {
-        // Invariant S9: reject an out-of-order base offset before it gets into the index, because the repair of a segment trusts the index.
+        // Invariant S9: reject an out-of-order base offset before it gets into the index, because
+        // the repair of a segment trusts the index.
         if header.base_offset() < next {
             return Err(fault(ScanError::Corrupt { position }).into());
         }

@@ -1,7 +1,9 @@
-//! Writes batches into a hole (a range of lost offsets) of a closed log. On disk, a hole is a segment with a single *placeholder* batch.
+//! Writes batches into a hole (a range of lost offsets) of a closed log. On disk, a hole is a
+//! segment with a single *placeholder* batch.
 //!
-//! The batches become a new segment, so no intact segment is rewritten. Any unfilled offsets on either side remain a hole. A crash during
-//! `HolePatch::apply` can leave a placeholder that overlaps the next segment. The placeholder is shortened when the log is next opened.
+//! The batches become a new segment, so no intact segment is rewritten. Any unfilled offsets on
+//! either side remain a hole. A crash during `HolePatch::apply` can leave a placeholder that
+//! overlaps the next segment. The placeholder is shortened when the log is next opened.
 
 use std::ops::Range;
 
@@ -18,24 +20,27 @@ use crate::ids::LeaderEpoch;
 use crate::log::files::remove_snapshots_above;
 use crate::view::LogView;
 
-/// Batches that have been checked to fit a *hole*, a range of offsets that the log has lost through damage.
+/// Batches that have been checked to fit a *hole*, a range of offsets that the log has lost through
+/// damage.
 #[derive(Debug)]
 pub(crate) struct HolePatch {
-    /// The whole range of lost offsets, of which this patch may fill only a part, and the log's leader epoch at the start of that range.
+    /// The whole range of lost offsets, of which this patch may fill only a part, and the log's
+    /// leader epoch at the start of that range.
     hole: (Range<Offset>, Option<LeaderEpoch>),
     /// The part of the missing range that this patch fills.
     offsets: Range<Offset>,
     bytes: Vec<u8>,
     /// Whether the leader epoch of any batch in the patch differs from the epoch in `hole`.
     has_other_epochs: bool,
-    /// The leader epoch at the end of the patch. If the offsets right after the patch are still missing, their placeholder batch gets
-    /// at least this epoch.
+    /// The leader epoch at the end of the patch. If the offsets right after the patch are still
+    /// missing, their placeholder batch gets at least this epoch.
     last_epoch: Option<LeaderEpoch>,
 }
 
 impl HolePatch {
-    /// Builds a patch for a hole, which is a range of offsets that the log has lost through damage. `offsets` must be a non-empty part of
-    /// one hole, and `records` must hold all the batches of that part. Returns `None` if the range or any batch fails validation.
+    /// Builds a patch for a hole, which is a range of offsets that the log has lost through damage.
+    /// `offsets` must be a non-empty part of one hole, and `records` must hold all the batches of
+    /// that part. Returns `None` if the range or any batch fails validation.
     pub(crate) fn new(view: &LogView, offsets: Range<Offset>, records: &[u8]) -> Option<Self> {
         let at = view.index_of_segment_containing(offsets.start);
         let hole = view
@@ -46,8 +51,9 @@ impl HolePatch {
         if offsets.is_empty() || offsets.end > hole.end {
             return None;
         }
-        // The log start offset may lie inside the first batch of `records`. In that case, start the patch at that batch's base offset.
-        // Deleted offsets before that batch remain a hole, so that they are copied again if the log start moves back.
+        // The log start offset may lie inside the first batch of `records`. In that case, start the
+        // patch at that batch's base offset. Deleted offsets before that batch remain a hole, so
+        // that they are copied again if the log start moves back.
         let requested = offsets.start.max(hole.start);
         let first = BatchHeader::decode(records).ok().filter(|first| {
             let fits = at == 0 || first.base_offset() >= hole.start;
@@ -70,8 +76,8 @@ impl HolePatch {
         let mut order = LogOrder::new(patch.offsets.start, None);
         for batch in Batches::new(records) {
             let batch = batch.ok()?;
-            // Drop the empty batches that stand in for missing offsets in the source replica's log, because they may extend beyond
-            // `offsets`.
+            // Drop the empty batches that stand in for missing offsets in the source replica's log,
+            // because they may extend beyond `offsets`.
             if !has_no_records_or_producer(batch.header()) {
                 order.check(&batch).ok()?;
                 patch.has_other_epochs |= batch.header().leader_epoch() != epoch;
@@ -114,8 +120,9 @@ impl HolePatch {
             epochs::remove_checkpoint(home)?;
         }
         if context.config.compaction.is_enabled {
-            // The patch comes from another replica, where compaction may have removed different aborted transactions. Delete the producer
-            // snapshots above `hole.start`, so that opening the log rebuilds the list of aborted transactions from the batches.
+            // The patch comes from another replica, where compaction may have removed different
+            // aborted transactions. Delete the producer snapshots above `hole.start`, so that
+            // opening the log rebuilds the list of aborted transactions from the batches.
             remove_snapshots_above(home, hole.start)?;
         }
         if offsets.end < hole.end {

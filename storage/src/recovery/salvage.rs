@@ -1,10 +1,12 @@
-//! Repairs a damaged segment of a closed log. The intact batches become new segments. Lost offsets (holes) are covered by *placeholders*,
-//! which are segments with a single empty batch.
+//! Repairs a damaged segment of a closed log. The intact batches become new segments. Lost offsets
+//! (holes) are covered by *placeholders*, which are segments with a single empty batch.
 //!
-//! - Invariant S10: the log keeps its end offset and its leader epochs, and no intact batch below the recovery point is dropped.
-//! - Invariant S5: the damaged file is not modified. After its intact batches are copied, it is renamed with the suffix `.aside`.
-//! - The new files are put in place in descending offset order. If a crash interrupts the repair, the damaged file overlaps the new files,
-//!   so the next recovery repairs it again.
+//! - Invariant S10: the log keeps its end offset and its leader epochs, and no intact batch below
+//!   the recovery point is dropped.
+//! - Invariant S5: the damaged file is not modified. After its intact batches are copied, it is
+//!   renamed with the suffix `.aside`.
+//! - The new files are put in place in descending offset order. If a crash interrupts the repair,
+//!   the damaged file overlaps the new files, so the next recovery repairs it again.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,7 +26,8 @@ use crate::segment::reader::BatchReader;
 use crate::segment::replace_small_file;
 use crate::time::WallMillis;
 
-/// The contents of a new segment: either bytes copied from the damaged file, or a placeholder for lost offsets.
+/// The contents of a new segment: either bytes copied from the damaged file, or a placeholder for
+/// lost offsets.
 enum ReplacementSegment<'a> {
     Copy(&'a dyn File, Range<u64>),
     Hole(Range<Offset>, Option<LeaderEpoch>),
@@ -39,8 +42,8 @@ impl ReplacementSegment<'_> {
     }
 }
 
-/// Repairs the damaged or missing segment at `base`: keeps its intact batches, covers lost offsets with empty batches, and rebuilds the
-/// indexes.
+/// Repairs the damaged or missing segment at `base`: keeps its intact batches, covers lost offsets
+/// with empty batches, and rebuilds the indexes.
 pub(super) fn salvage_segment(
     context: &LogContext,
     state: &LogState,
@@ -78,8 +81,9 @@ pub(super) fn salvage_segment(
         epochs::remove_checkpoint(home)?;
         epochs.clear();
     }
-    // Keep the file if all its batches are intact. The reads above may have come from the page cache, so check the bytes on disk too.
-    // If the disk has different bytes, the file is rewritten from the page cache.
+    // Keep the file if all its batches are intact. The reads above may have come from the page
+    // cache, so check the bytes on disk too. If the disk has different bytes, the file is rewritten
+    // from the page cache.
     let is_whole = matches!(&pieces[..], [IntactRange { bytes, .. }] if *bytes == (0..size))
         && is_intact_on_disk(home, base, size)?;
     let copies = pieces.iter().filter(|_| !is_whole).zip(file.iter().cycle());
@@ -108,8 +112,8 @@ pub(super) fn salvage_segment(
         .last()
         .filter(|(hole, _)| next.is_none() && hole.end > end)
     {
-        // The last records of the log are lost. A placeholder segment stands in for them, but cannot be appended to, so create an empty
-        // active segment after it.
+        // The last records of the log are lost. A placeholder segment stands in for them, but
+        // cannot be appended to, so create an empty active segment after it.
         home.fs
             .open(&home.path(hole.end, FileKind::Log), OpenMode::Create)
             .map_err(Fault::from_io_error)?;
@@ -124,8 +128,9 @@ pub(super) fn salvage_segment(
         .map(|(start, part)| (*start, part.size()))
         .collect();
     sizes.extend(is_whole.then_some((base, size)));
-    // A range of lost offsets at the segment's end may span later segments whose `.log` files are missing. Merge the transaction indexes
-    // for the whole range, so that its aborted transactions stay known.
+    // A range of lost offsets at the segment's end may span later segments whose `.log` files are
+    // missing. Merge the transaction indexes for the whole range, so that its aborted transactions
+    // stay known.
     let last_hole = holes
         .last()
         .map(|(hole, _)| hole.clone())
@@ -157,8 +162,8 @@ fn open_segment_if_exists(home: &SegmentDir, base: Offset) -> Result<Option<Arc<
         .map_err(Fault::from_io_error)
 }
 
-/// The modification time of the segment at `base`, if that segment exists. Replacement segments inherit this time, because retention uses
-/// it for a segment that has no record timestamps.
+/// The modification time of the segment at `base`, if that segment exists. Replacement segments
+/// inherit this time, because retention uses it for a segment that has no record timestamps.
 pub(super) fn segment_modified_time(
     home: &SegmentDir,
     base: Option<Offset>,
@@ -171,7 +176,8 @@ pub(super) fn segment_modified_time(
         .transpose()
 }
 
-/// Whether the segment has the same batches on the disk as in the page cache. Returns true if the page cache cannot be bypassed.
+/// Whether the segment has the same batches on the disk as in the page cache. Returns true if the
+/// page cache cannot be bypassed.
 fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool, Fault> {
     let (Some(cached), Some(stored)) = (
         open_segment_if_exists(home, base)?,
@@ -194,8 +200,9 @@ fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool,
     }
 }
 
-/// Plans the segments that stand in for a range of lost offsets. Each holds one empty batch. The range is split where the leader epoch
-/// changes, so that the epochs can still be rebuilt from the batches.
+/// Plans the segments that stand in for a range of lost offsets. Each holds one empty batch. The
+/// range is split where the leader epoch changes, so that the epochs can still be rebuilt from the
+/// batches.
 fn plan_placeholder_segments<'a>(
     hole: &Hole,
     epochs: &EpochCache,
@@ -204,9 +211,10 @@ fn plan_placeholder_segments<'a>(
     let mut parts = Vec::new();
     let mut start = offsets.start;
     while start < offsets.end {
-        // End this placeholder segment where the next leader epoch starts, but ignore the log's first epoch. That epoch's start offset
-        // moves with the log start, so it may lie in the middle of a lost batch. The batch would then span two `Hole` segments, and
-        // could not be restored from another replica.
+        // End this placeholder segment where the next leader epoch starts, but ignore the log's
+        // first epoch. That epoch's start offset moves with the log start, so it may lie in the
+        // middle of a lost batch. The batch would then span two `Hole` segments, and could not be
+        // restored from another replica.
         let next_epoch = epochs
             .entries()
             .iter()
@@ -233,7 +241,8 @@ fn plan_placeholder_segments<'a>(
 ///
 /// - `intact` runs from the damaged segment's base offset to the end of its last intact batch.
 /// - `aborted` is the transaction index for the offsets after `intact`, if known.
-/// - If `replaced` is set, the damaged file is kept as an `.aside` file with that timestamp in its name.
+/// - If `replaced` is set, the damaged file is kept as an `.aside` file with that timestamp in its
+///   name.
 fn replace_damaged_segment(
     home: &SegmentDir,
     intact: Range<Offset>,
@@ -257,8 +266,9 @@ fn replace_damaged_segment(
         } else if *start != base {
             prepare_indexes_for_split(home, base, *start)?;
         }
-        // Sync the directory before creating this segment, so that the segment cannot survive a crash without the files written before
-        // it. Those are its transaction index and the new segments with higher offsets, as this loop runs from the highest offset down.
+        // Sync the directory before creating this segment, so that the segment cannot survive a
+        // crash without the files written before it. Those are its transaction index and the new
+        // segments with higher offsets, as this loop runs from the highest offset down.
         sync_names()?;
         let name = if *start == base {
             swap.clone()
@@ -281,7 +291,8 @@ fn replace_damaged_segment(
     if let Some(now) = replaced {
         aside::rename_segment(home, base, now)?;
         if !has_first {
-            // Nothing of the segment is left. Keep an empty file, because its name records the log end.
+            // Nothing of the segment is left. Keep an empty file, because its name records the log
+            // end.
             home.fs
                 .open(&path, OpenMode::Create)
                 .map_err(Fault::from_io_error)?;
@@ -314,8 +325,9 @@ pub(super) fn write_segment(
         .map_err(Fault::from_io_error)
 }
 
-/// Prepares the index files for a new segment with the base offset `start`, which is split off the segment at `base`. The new segment
-/// gets a copy of the whole transaction index. That is harmless, because a segment ignores the entries outside its own offsets.
+/// Prepares the index files for a new segment with the base offset `start`, which is split off the
+/// segment at `base`. The new segment gets a copy of the whole transaction index. That is harmless,
+/// because a segment ignores the entries outside its own offsets.
 pub(super) fn prepare_indexes_for_split(
     home: &SegmentDir,
     base: Offset,

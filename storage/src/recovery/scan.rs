@@ -1,4 +1,5 @@
-//! Recovers a log after an unclean shutdown. Checks the batches of the segment that contains the recovery point, and of the later segments.
+//! Recovers a log after an unclean shutdown. Checks the batches of the segment that contains the
+//! recovery point, and of the later segments.
 
 use std::sync::Arc;
 
@@ -30,15 +31,16 @@ struct ScannedSegment {
     epochs: Vec<(LeaderEpoch, Offset)>,
     end: LogOrder,
     is_hole: bool,
-    /// Whether intact batches may follow the damage, which begins at byte position `size`. If so, the bytes from there on are copied to an
-    /// `.aside` file before the segment is truncated.
+    /// Whether intact batches may follow the damage, which begins at byte position `size`. If so,
+    /// the bytes from there on are copied to an `.aside` file before the segment is truncated.
     has_batches_after_damage: bool,
 }
 
 /// The result of scanning a whole log, before any file is changed.
 #[derive(Debug)]
 struct ScannedLog {
-    /// The base offsets and sizes of the segments that lie entirely below the recovery point and need no scan.
+    /// The base offsets and sizes of the segments that lie entirely below the recovery point and
+    /// need no scan.
     trusted: Vec<(Offset, u64)>,
     scanned: Vec<ScannedSegment>,
     /// The base offsets of the segments that are not part of the recovered log.
@@ -46,8 +48,8 @@ struct ScannedLog {
     log_end: Offset,
 }
 
-/// Scans a log that was not closed cleanly, truncates it after its last valid batch, and syncs it. If a damaged segment has to be
-/// repaired first, the error contains that segment's base offset.
+/// Scans a log that was not closed cleanly, truncates it after its last valid batch, and syncs it.
+/// If a damaged segment has to be repaired first, the error contains that segment's base offset.
 pub(super) fn recover(context: &LogContext, state: &LogState) -> Result<RecoveredLog, OpenError> {
     let listing = leftovers::clean_up_and_list_files(&context.home)?;
     let mut outcome = scan_log(context, state, &listing)?;
@@ -64,7 +66,8 @@ pub(super) fn recover(context: &LogContext, state: &LogState) -> Result<Recovere
     }
     context.mark_in_doubt_if(outcome.may_have_lost_tail(state, &listing))?;
     if outcome.log_end < state.log_start {
-        // The log was emptied and restarted at a higher offset, and a crash left the old segments behind. Drop all of them now.
+        // The log was emptied and restarted at a higher offset, and a crash left the old segments
+        // behind. Drop all of them now.
         outcome.discard_all_segments(&listing);
         outcome.log_end = state.log_start;
     }
@@ -80,7 +83,8 @@ fn scan_log(
     state: &LogState,
     listing: &LogFileListing,
 ) -> Result<ScannedLog, OpenError> {
-    // Include the segment at `state.active_base` in the scan, because it may have been written to after `state` was recorded.
+    // Include the segment at `state.active_base` in the scan, because it may have been written to
+    // after `state` was recorded.
     let from = state
         .recovery_point
         .min(state.active_base.max(state.log_start));
@@ -96,14 +100,16 @@ fn scan_log(
     };
     let mut order: Option<LogOrder> = None;
     let written_epochs = epochs::read_checkpoint(&context.home)?;
-    // Segments are deleted only after the new log start is durable. So if the first segment begins above the log start, records are lost.
+    // Segments are deleted only after the new log start is durable. So if the first segment begins
+    // above the log start, records are lost.
     let mut is_broken = listing
         .bases
         .first()
         .is_some_and(|first| *first > state.log_start);
     for (at, base) in listing.bases.iter().copied().enumerate() {
         let next = listing.bases.get(at + 1).copied();
-        // A scanned segment must end exactly where the next segment begins. After a gap or an overlap, drop all remaining segments.
+        // A scanned segment must end exactly where the next segment begins. After a gap or an
+        // overlap, drop all remaining segments.
         is_broken = is_broken || order.is_some_and(|order| order.next_offset() != base);
         if is_broken {
             outcome.surplus.push(base);
@@ -124,9 +130,10 @@ fn scan_log(
     Ok(outcome)
 }
 
-/// Returns the number of valid bytes in a fully synced segment, one that lies below the recovery point. Normally this is the file size.
-/// However, a truncation first creates the next segment and then shortens this file. A crash between those steps leaves stale batches at
-/// the end of the file.
+/// Returns the number of valid bytes in a fully synced segment, one that lies below the recovery
+/// point. Normally this is the file size. However, a truncation first creates the next segment and
+/// then shortens this file. A crash between those steps leaves stale batches at the end of the
+/// file.
 fn valid_size_of_synced_segment(
     context: &LogContext,
     base: Offset,
@@ -147,8 +154,9 @@ fn valid_size_of_synced_segment(
         .map_err(|source| ReadError::Segment { base, source })?
         .flatten();
     match (beyond, next) {
-        // The file has a batch with offsets at or above `next`, the next segment's base offset. If the preceding batches end exactly at
-        // `next`, the batch is left over from an interrupted truncation. Otherwise a base offset is damaged.
+        // The file has a batch with offsets at or above `next`, the next segment's base offset. If
+        // the preceding batches end exactly at `next`, the batch is left over from an interrupted
+        // truncation. Otherwise a base offset is damaged.
         (Some((position, _)), Some(next)) => match visible.end_offset_at_position(position) {
             Ok(end) if end == next => Ok(position),
             found => {
@@ -211,8 +219,9 @@ fn scan_segment(
 }
 
 impl ScannedSegment {
-    /// Reads the segment's batches, and stops at the first batch that is invalid or belongs to the next segment.
-    /// `ScanError::Corrupt` means that the segment must be rebuilt from its intact batches (salvaged).
+    /// Reads the segment's batches, and stops at the first batch that is invalid or belongs to the
+    /// next segment. `ScanError::Corrupt` means that the segment must be rebuilt from its intact
+    /// batches (salvaged).
     fn scan_batches(
         &mut self,
         next: Option<Offset>,
@@ -238,8 +247,9 @@ impl ScannedSegment {
             };
             let header = batch.header();
             let from = self.end.next_offset();
-            // The CRC covers neither the base offset nor the leader epoch. For a synced batch, check the offset against the recovery
-            // point and the epoch against the epoch checkpoint.
+            // The CRC covers neither the base offset nor the leader epoch. For a synced batch,
+            // check the offset against the recovery point and the epoch against the epoch
+            // checkpoint.
             let is_synced = (state.log_start..state.recovery_point).contains(&from);
             let epoch = epochs
                 .epoch_for_offset(header.last_offset())
@@ -256,8 +266,9 @@ impl ScannedSegment {
             }
             match self.end.check(&batch) {
                 Ok(()) => self.add_batch(header),
-                // This batch is out of order with the previous batch, and either could be the damaged one. The error makes the caller run
-                // `salvage_segment`, which examines the whole segment.
+                // This batch is out of order with the previous batch, and either could be the
+                // damaged one. The error makes the caller run `salvage_segment`, which examines the
+                // whole segment.
                 Err(CheckError::Offset { .. } | CheckError::Epoch { .. }) if self.size > 0 => {
                     return Err(damaged);
                 }
@@ -292,23 +303,25 @@ impl ScannedSegment {
 impl ScannedLog {
     /// Whether the files suggest that the log was once longer than what recovery has found.
     ///
-    /// Returns true even for a torn last batch beyond the recovery point. The stored recovery point may be out of date, so that batch
-    /// may have been synced and only damaged later.
+    /// Returns true even for a torn last batch beyond the recovery point. The stored recovery point
+    /// may be out of date, so that batch may have been synced and only damaged later.
     fn may_have_lost_tail(&self, state: &LogState, listing: &LogFileListing) -> bool {
         let has_cut_tail = self
             .scanned
             .last()
             .is_some_and(ScannedSegment::has_trailing_bytes);
-        // The names of the remaining files can reveal that a later segment was lost. For example, a roll writes a producer snapshot that is
-        // named after the new segment's base offset. The snapshot is still there if that segment's file is lost.
+        // The names of the remaining files can reveal that a later segment was lost. For example, a
+        // roll writes a producer snapshot that is named after the new segment's base offset. The
+        // snapshot is still there if that segment's file is lost.
         let has_lost_segment = listing
             .highest_offset_in_file_names()
             .is_some_and(|named| named >= self.log_end && named > state.recovery_point);
         has_cut_tail || has_lost_segment || !self.surplus.is_empty()
     }
 
-    /// Whether the log is small and has no index files. Only then may recovery skip writing the indexes. An existing index must be
-    /// rewritten, because it could point to bytes that were truncated.
+    /// Whether the log is small and has no index files. Only then may recovery skip writing the
+    /// indexes. An existing index must be rewritten, because it could point to bytes that were
+    /// truncated.
     fn is_small_and_unindexed(&self, state: &LogState, listing: &LogFileListing) -> bool {
         let has_index = |base| {
             listing.has_file(base, FileKind::OffsetIndex)
@@ -327,7 +340,8 @@ impl ScannedLog {
     }
 }
 
-/// Durably applies the result of the scan to the log's files, and returns the state to record in the journal.
+/// Durably applies the result of the scan to the log's files, and returns the state to record in
+/// the journal.
 fn apply_scan_result_to_files(
     context: &LogContext,
     state: &LogState,
@@ -337,8 +351,8 @@ fn apply_scan_result_to_files(
     let home = &context.home;
     let skips_index_and_snapshot =
         context.is_crowded && outcome.is_small_and_unindexed(state, listing);
-    // Rename the segments that are not part of the recovered log to `.aside`. Go from last to first, so that another crash still leaves a
-    // prefix of the log.
+    // Rename the segments that are not part of the recovered log to `.aside`. Go from last to
+    // first, so that another crash still leaves a prefix of the log.
     for base in outcome.surplus.iter().rev() {
         tracing::warn!(dir = %home.dir.display(), %base, "setting aside a segment that starts after the recovered end of the log");
         aside::rename_segment(home, *base, context.now)?;
@@ -421,7 +435,8 @@ fn apply_scan_result_to_files(
 
 /// Truncates a segment's file to `size` bytes, syncs the file and returns it.
 ///
-/// A file with another hard link must not be modified. If it needs truncating or will receive appends, it is replaced with a copy.
+/// A file with another hard link must not be modified. If it needs truncating or will receive
+/// appends, it is replaced with a copy.
 fn truncate_and_sync(
     context: &LogContext,
     base: Offset,
@@ -452,9 +467,10 @@ fn recovered_epochs(
 ) -> Result<EpochCache, OpenError> {
     let trusted = outcome.trusted.iter().copied();
     let mut epochs = epochs::load_or_rebuild(context, state.log_start, trusted)?.all;
-    // For the scanned offsets, take the epochs from the batches, because the checkpoint may describe batches that were truncated.
-    // First remove the checkpoint's entries for these offsets. If one with a higher epoch remained, `assign` would restart the first
-    // scanned batch's epoch at that batch, even if the epoch began in an earlier segment.
+    // For the scanned offsets, take the epochs from the batches, because the checkpoint may
+    // describe batches that were truncated. First remove the checkpoint's entries for these
+    // offsets. If one with a higher epoch remained, `assign` would restart the first scanned
+    // batch's epoch at that batch, even if the epoch began in an earlier segment.
     if let Some(first) = outcome.scanned.first() {
         epochs.truncate_from_end(first.base);
     }
@@ -466,7 +482,8 @@ fn recovered_epochs(
     Ok(epochs)
 }
 
-/// Writes the producer snapshot unless `skips_index_and_snapshot` is set, syncs the directory, and returns the log's new state.
+/// Writes the producer snapshot unless `skips_index_and_snapshot` is set, syncs the directory, and
+/// returns the log's new state.
 fn finish_recovery(
     context: &LogContext,
     state: &LogState,
@@ -480,7 +497,8 @@ fn finish_recovery(
     if !skips_index_and_snapshot {
         let expiry = context.config.producers.expiry;
         let mut rebuilt = files::rebuild_producers(&view, home, context.expiry, expiry)?;
-        // Drop expired producers first. Otherwise, loading the new snapshot could make them count as recently active.
+        // Drop expired producers first. Otherwise, loading the new snapshot could make them count
+        // as recently active.
         rebuilt.producers.expire(context.expiry, expiry);
         view.transactions = rebuilt.transactions.view_for_readers();
         files::write_snapshot(home, &view, &rebuilt.producers.encode())?;

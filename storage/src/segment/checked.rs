@@ -1,10 +1,12 @@
-//! Reads the batches of a segment, and verifies their CRCs, offsets and leader epochs (invariant S9).
+//! Reads the batches of a segment, and verifies their CRCs, offsets and leader epochs (invariant
+//! S9).
 //!
-//! A batch's CRC protects neither its leader epoch nor its base offset. The reader checks the epoch against the log's leader epoch cache.
-//! It checks the base offset against the neighbouring batches, and against the offset index where compaction has left a gap.
+//! A batch's CRC protects neither its leader epoch nor its base offset. The reader checks the epoch
+//! against the log's leader epoch cache. It checks the base offset against the neighbouring
+//! batches, and against the offset index where compaction has left a gap.
 //!
-//! Because that check involves the next batch, a batch is fully verified only after the next one has been read, or after
-//! [`VerifyingBatchReader::verify_last_batch_offsets`] has succeeded.
+//! Because that check involves the next batch, a batch is fully verified only after the next one
+//! has been read, or after [`VerifyingBatchReader::verify_last_batch_offsets`] has succeeded.
 
 use super::reader::BatchReader;
 use super::scan::ScanError;
@@ -25,12 +27,13 @@ pub(crate) struct SegmentExpectations<'a> {
     pub(crate) epochs: &'a EpochCache,
 }
 
-/// The byte position at which a batch should begin in a segment, and what is known about that batch's offsets. The batch that is found
-/// there is verified against these offsets.
+/// The byte position at which a batch should begin in a segment, and what is known about that
+/// batch's offsets. The batch that is found there is verified against these offsets.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum BatchBoundary {
-    /// The batch's byte position, and the lowest base offset that the batch may have. That offset is the previous batch's last offset plus
-    /// one, or the segment's base offset for the first batch.
+    /// The batch's byte position, and the lowest base offset that the batch may have. That offset
+    /// is the previous batch's last offset plus one, or the segment's base offset for the first
+    /// batch.
     After(u64, Offset),
     /// The batch's entry in the offset index, which holds its byte position and its last offset.
     Indexed(OffsetEntry),
@@ -52,11 +55,13 @@ impl BatchBoundary {
     }
 }
 
-/// Looks up entries of a segment's offset index by file position. The positions must be requested in ascending order.
+/// Looks up entries of a segment's offset index by file position. The positions must be requested
+/// in ascending order.
 pub(crate) struct IndexCursor<'a> {
     segment: VisibleSegment<'a>,
-    /// The opened offset index, and the number of the next entry to examine. `None` until the first lookup. The index is opened lazily
-    /// because a read needs it only at a gap in the offsets, and most reads meet none.
+    /// The opened offset index, and the number of the next entry to examine. `None` until the first
+    /// lookup. The index is opened lazily because a read needs it only at a gap in the offsets, and
+    /// most reads meet none.
     open: Option<(Box<dyn IndexEntries + 'a>, usize)>,
 }
 
@@ -140,7 +145,8 @@ impl<'a> VerifyingBatchReader<'a> {
         Ok(batch)
     }
 
-    /// Makes the same checks as [`Self::next`] without keeping the batch. Returns false at the segment's end.
+    /// Makes the same checks as [`Self::next`] without keeping the batch. Returns false at the
+    /// segment's end.
     pub(crate) fn verify_and_skip_batch(&mut self) -> Result<bool, ScanError> {
         let position = self.batches.position();
         let header = self.batches.verify_and_skip_batch()?;
@@ -149,8 +155,9 @@ impl<'a> VerifyingBatchReader<'a> {
         Ok(header.is_some())
     }
 
-    /// Verifies the offsets of the most recently read batch against the next batch's header, or against the segment's end offset. For a
-    /// batch that follows an offset gap, this may be the only check of the base offset.
+    /// Verifies the offsets of the most recently read batch against the next batch's header, or
+    /// against the segment's end offset. For a batch that follows an offset gap, this may be the
+    /// only check of the base offset.
     pub(crate) fn verify_last_batch_offsets(&mut self) -> Result<(), ScanError> {
         let position = self.batches.position();
         let is_right = if self.batches.is_at_end() {
@@ -200,8 +207,9 @@ impl OffsetAndEpochChecker<'_> {
             && (epoch.is_none() || epoch == header.leader_epoch())
     }
 
-    /// Whether the next batch may have the base offset `base`. An offset gap after the previous batch is allowed, unless the offset
-    /// index disagrees with that batch about its last offset. The apparent gap may then come from a corrupt base offset in that batch.
+    /// Whether the next batch may have the base offset `base`. An offset gap after the previous
+    /// batch is allowed, unless the offset index disagrees with that batch about its last offset.
+    /// The apparent gap may then come from a corrupt base offset in that batch.
     fn is_valid_next_base_offset(&mut self, base: Offset) -> bool {
         let next = self.next.offset();
         base == next

@@ -1,9 +1,12 @@
-//! The `.log` file of a segment. The file may be closed while it is idle, to save descriptors. The next read or write reopens it.
+//! The `.log` file of a segment. The file may be closed while it is idle, to save descriptors. The
+//! next read or write reopens it.
 //!
-//! - Invariant S7: a file with writes that still need a sync keeps its descriptor. The kernel records a failed write-back in the inode,
-//!   and it may evict an inode that has no descriptor. A later sync would then succeed although the bytes were lost.
-//! - Invariant S5: the bytes of a `FileRange` never change. Before a file is renamed or removed, it is opened for the ranges that refer to
-//!   it, and it stays open until the last range is dropped. If no descriptor is available, reads of those ranges fail instead.
+//! - Invariant S7: a file with writes that still need a sync keeps its descriptor. The kernel
+//!   records a failed write-back in the inode, and it may evict an inode that has no descriptor. A
+//!   later sync would then succeed although the bytes were lost.
+//! - Invariant S5: the bytes of a `FileRange` never change. Before a file is renamed or removed, it
+//!   is opened for the ranges that refer to it, and it stays open until the last range is dropped.
+//!   If no descriptor is available, reads of those ranges fail instead.
 //! - A reopened file must have the same inode and length as when it was closed.
 
 use std::io::{self, IoSlice};
@@ -22,11 +25,12 @@ use crate::fs::{File, FileStat, OpenMode};
 use crate::ids::Offset;
 use crate::time::WallMillis;
 
-/// A `FileRange` of at least this size keeps its file open, because `sendfile` needs a descriptor. This ties up only a bounded number of
-/// descriptors, because only so many ranges of this size fit within a fetch response's size limit.
+/// A `FileRange` of at least this size keeps its file open, because `sendfile` needs a descriptor.
+/// This ties up only a bounded number of descriptors, because only so many ranges of this size fit
+/// within a fetch response's size limit.
 const SENDFILE_BYTES_MIN: u64 = 64 << 10;
-/// The `Arc` count of a `SegmentFile` that no `FileRange` refers to. The segment holds one reference, and the method that reads the count
-/// holds the other as `self`.
+/// The `Arc` count of a `SegmentFile` that no `FileRange` refers to. The segment holds one
+/// reference, and the method that reads the count holds the other as `self`.
 const REF_COUNT_WITHOUT_FILE_RANGES: usize = 2;
 
 #[derive(Debug)]
@@ -34,9 +38,11 @@ pub(crate) struct SegmentFile {
     this: Weak<Self>,
     base: Offset,
     home: Arc<SegmentDir>,
-    /// This lock is held to clone, open or close the descriptor, but never during a read, a write or a sync.
+    /// This lock is held to clone, open or close the descriptor, but never during a read, a write
+    /// or a sync.
     state: Mutex<DescriptorState>,
-    /// Whether the file has writes that still need a sync. The file is not closed while this flag is set.
+    /// Whether the file has writes that still need a sync. The file is not closed while this flag
+    /// is set.
     unsynced: AtomicBool,
 }
 
@@ -56,7 +62,8 @@ pub(crate) enum PathState {
     /// The path refers to this file, and will do so at least until `prepare_for_unlink` is called.
     #[default]
     Kept,
-    /// The file may be renamed or removed at any time, because the segment has left its log or the log was closed.
+    /// The file may be renamed or removed at any time, because the segment has left its log or the
+    /// log was closed.
     Unguarded,
     /// The file is being renamed or removed, and the path may soon refer to another file.
     Lost,
@@ -84,7 +91,8 @@ impl FileIdentity {
 }
 
 impl SegmentFile {
-    /// Creates the handle for the segment with the base offset `base`. `open` is the file, if the caller has already opened it.
+    /// Creates the handle for the segment with the base offset `base`. `open` is the file, if the
+    /// caller has already opened it.
     pub(super) fn new(
         base: Offset,
         home: Arc<SegmentDir>,
@@ -112,7 +120,8 @@ impl SegmentFile {
         self.home.open_files()
     }
 
-    /// Closes idle files if the data directory has too many open. Returns false if the directory is still at its limit.
+    /// Closes idle files if the data directory has too many open. Returns false if the directory is
+    /// still at its limit.
     fn make_room_for_descriptor(&self) -> bool {
         self.open_files()
             .is_none_or(OpenFiles::make_room_for_descriptor)
@@ -126,12 +135,14 @@ impl SegmentFile {
         }
     }
 
-    /// Returns the descriptor if the file is open. The file stays open while the caller holds the returned `Arc`.
+    /// Returns the descriptor if the file is open. The file stays open while the caller holds the
+    /// returned `Arc`.
     pub(super) fn descriptor_if_open(&self) -> Option<Arc<dyn File>> {
         self.lock().open.clone()
     }
 
-    /// Whether the segment's files may be gone, because the segment was removed from its log or the log was closed.
+    /// Whether the segment's files may be gone, because the segment was removed from its log or the
+    /// log was closed.
     pub(super) fn may_be_unlinked(&self) -> bool {
         self.lock().name != PathState::Kept
     }
@@ -143,8 +154,9 @@ impl SegmentFile {
         state.open.clone()
     }
 
-    /// Returns the descriptor, and opens the file if necessary, even if that exceeds the data directory's limit on open files. The excess
-    /// is harmless for reads, because a file that was only read can be closed again without a sync.
+    /// Returns the descriptor, and opens the file if necessary, even if that exceeds the data
+    /// directory's limit on open files. The excess is harmless for reads, because a file that was
+    /// only read can be closed again without a sync.
     pub(super) fn get_or_open(&self) -> io::Result<Arc<dyn File>> {
         if let Some(file) = self.use_descriptor() {
             return Ok(file);
@@ -153,8 +165,8 @@ impl SegmentFile {
         self.open(&mut self.lock(), OpenMode::Existing)
     }
 
-    /// The descriptor for the segment's writer, and whether the file may have been created just now. The writer must call
-    /// [`SegmentFile::mark_unsynced`] before it drops the descriptor.
+    /// The descriptor for the segment's writer, and whether the file may have been created just
+    /// now. The writer must call [`SegmentFile::mark_unsynced`] before it drops the descriptor.
     pub(super) fn get_or_open_for_write(&self) -> io::Result<(Arc<dyn File>, bool)> {
         if let Some(file) = self.use_descriptor() {
             return Ok((file, false));
@@ -174,11 +186,13 @@ impl SegmentFile {
 
     /// Returns the file handle for a `FileRange` of `len` bytes.
     ///
-    /// When descriptors are scarce, a small range gets a handle that holds no descriptor and reopens the file on demand. Otherwise one
-    /// fetch response with very many small ranges could need more descriptors than the process has.
+    /// When descriptors are scarce, a small range gets a handle that holds no descriptor and
+    /// reopens the file on demand. Otherwise one fetch response with very many small ranges could
+    /// need more descriptors than the process has.
     pub(super) fn handle_for_file_range(self: &Arc<Self>, len: u64) -> io::Result<Arc<dyn File>> {
-        // Clone the `Arc` before opening the file. A concurrent `prepare_for_unlink` then either sees the extra reference and keeps the
-        // file open, or finishes before `get_or_open` checks the file.
+        // Clone the `Arc` before opening the file. A concurrent `prepare_for_unlink` then either
+        // sees the extra reference and keeps the file open, or finishes before `get_or_open` checks
+        // the file.
         let reference: Arc<dyn File> = Arc::<Self>::clone(self);
         let descriptor = self.get_or_open()?;
         let keeps_it = len >= SENDFILE_BYTES_MIN
@@ -192,8 +206,9 @@ impl SegmentFile {
         if let Some(file) = &state.open {
             return Ok(Arc::clone(file));
         }
-        // The path may now belong to another file, so do not open it. Return a retriable error, because nothing is damaged: the caller is
-        // reading an outdated snapshot of the log, and can retry with the current snapshot.
+        // The path may now belong to another file, so do not open it. Return a retriable error,
+        // because nothing is damaged: the caller is reading an outdated snapshot of the log, and
+        // can retry with the current snapshot.
         if state.name == PathState::Lost {
             return Err(Errno::AGAIN.into());
         }
@@ -228,10 +243,11 @@ impl SegmentFile {
         }
     }
 
-    /// Prepares for the file to be renamed or removed, and advances the state of its path to `name`. After an error, the caller may retry.
+    /// Prepares for the file to be renamed or removed, and advances the state of its path to
+    /// `name`. After an error, the caller may retry.
     ///
-    /// If a `FileRange` refers to the file, the file is opened now, so that the range stays readable once the path is gone. The file is not
-    /// opened if too many files are open already.
+    /// If a `FileRange` refers to the file, the file is opened now, so that the range stays
+    /// readable once the path is gone. The file is not opened if too many files are open already.
     pub(crate) fn prepare_for_unlink(self: Arc<Self>, name: PathState) -> io::Result<()> {
         let mut state = self.lock();
         state.name = state.name.max(PathState::Unguarded);
@@ -250,8 +266,8 @@ impl SegmentFile {
         Ok(())
     }
 
-    /// Closes the file if it is idle, and returns true if this call closed it. A file with unsynced writes stays open, and a flush of
-    /// its log is requested instead.
+    /// Closes the file if it is idle, and returns true if this call closed it. A file with unsynced
+    /// writes stays open, and a flush of its log is requested instead.
     ///
     /// If `spares_used` is true, a file that was used since the previous call also stays open.
     pub(super) fn close_if_idle(self: Arc<Self>, spares_used: bool) -> bool {
@@ -262,8 +278,9 @@ impl SegmentFile {
         if std::mem::take(&mut state.was_recently_used) && spares_used {
             return false;
         }
-        // First check whether another thread holds the descriptor, and then read `unsynced`. A writer sets that flag before it releases
-        // the descriptor, so this order cannot miss a write.
+        // First check whether another thread holds the descriptor, and then read `unsynced`. A
+        // writer sets that flag before it releases the descriptor, so this order cannot miss a
+        // write.
         let is_held = state.open.as_mut().and_then(Arc::get_mut).is_none();
         if self.is_unsynced() {
             drop(state);
@@ -298,10 +315,12 @@ impl SegmentFile {
         self.unsynced.load(Ordering::Acquire)
     }
 
-    /// Truncates the segment's file to `size` bytes. Call this only on the data directory's I/O thread.
+    /// Truncates the segment's file to `size` bytes. Call this only on the data directory's I/O
+    /// thread.
     ///
-    /// A file that has a hard link outside the log, for example in Kafka's directory, must not be modified. The segment's path then gets a
-    /// truncated copy instead. If that path no longer refers to the linked file, nothing is done.
+    /// A file that has a hard link outside the log, for example in Kafka's directory, must not be
+    /// modified. The segment's path then gets a truncated copy instead. If that path no longer
+    /// refers to the linked file, nothing is done.
     pub(crate) fn truncate_to_size(&self, size: u64) -> Result<(), Fault> {
         let file = self.get_or_open().map_err(Fault::from_io_error)?;
         let fs = &*self.home.fs;
@@ -311,8 +330,9 @@ impl SegmentFile {
             HardLinkStatus::Others => Ok(()),
             HardLinkStatus::Shared => {
                 let copy = linked::replace_with_copy(fs, &path, &*file, size)?;
-                // The copy takes the place of the old descriptor, so the data directory's count of open files stays the same. The old
-                // descriptor cannot have been closed as idle in the meantime, because `file` still holds it.
+                // The copy takes the place of the old descriptor, so the data directory's count of
+                // open files stays the same. The old descriptor cannot have been closed as idle in
+                // the meantime, because `file` still holds it.
                 self.lock().open = Some(copy);
                 fs.sync_dir(&self.home.dir)
                     .map_err(Fault::from_sync_dir_error)
@@ -343,7 +363,8 @@ impl File for SegmentFile {
             return Ok(());
         }
         let state = self.lock();
-        // Clear the flag first, so that a write during the sync sets it again. The cloned descriptor keeps the file open during the sync.
+        // Clear the flag first, so that a write during the sync sets it again. The cloned
+        // descriptor keeps the file open during the sync.
         let was_unsynced = self.unsynced.swap(false, Ordering::AcqRel);
         let file = state.open.clone().filter(|_| was_unsynced);
         drop(state);

@@ -1,7 +1,9 @@
 //! The index files of a sealed segment, opened for one lookup.
 //!
-//! - The files are read on demand instead of memory-mapped, because a disk error in a mapped file would kill the process.
-//! - Each file is verified in full before its first use. A missing or damaged file counts as empty, so the lookup scans the log instead.
+//! - The files are read on demand instead of memory-mapped, because a disk error in a mapped file
+//!   would kill the process.
+//! - Each file is verified in full before its first use. A missing or damaged file counts as empty,
+//!   so the lookup scans the log instead.
 
 use std::cell::{OnceCell, RefCell};
 use std::io;
@@ -14,7 +16,8 @@ use super::{FileKind, Segment};
 use crate::fs::{File, OpenMode};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
 
-/// The number of index entries that a lookup reads at once. This many entries fit in one 4 KiB page.
+/// The number of index entries that a lookup reads at once. This many entries fit in one 4 KiB
+/// page.
 const ENTRIES_PER_LOOKUP_READ: usize = 340;
 /// The number of entries that are read at once while a whole file is verified.
 const ENTRIES_PER_VERIFICATION_READ: usize = 64 * ENTRIES_PER_LOOKUP_READ;
@@ -22,10 +25,12 @@ const ENTRIES_PER_VERIFICATION_READ: usize = 64 * ENTRIES_PER_LOOKUP_READ;
 /// The results of verifying a segment's index files.
 #[derive(Debug, Default)]
 pub(super) struct IndexVerificationState {
-    /// Whether the offset index file has passed verification. If so, later lookups do not verify it again. An entry that is damaged
-    /// afterwards is still detected, because readers check each entry against the batch that it points to.
+    /// Whether the offset index file has passed verification. If so, later lookups do not verify it
+    /// again. An entry that is damaged afterwards is still detected, because readers check each
+    /// entry against the batch that it points to.
     is_offset_index_verified: AtomicBool,
-    /// Whether the offset index or the time index was found missing or damaged. Lookups then ignore both files until they are rebuilt.
+    /// Whether the offset index or the time index was found missing or damaged. Lookups then ignore
+    /// both files until they are rebuilt.
     pub(super) is_bad: AtomicBool,
 }
 
@@ -85,15 +90,17 @@ impl<'a> IndexFiles<'a> {
             let is_good = is_known_good || file.is_intact(crc()?, is_good_end)?;
             Ok((file, is_good))
         });
-        // The path may by now refer to another segment's index, such as that of a compacted copy. Check for this after the `open` call: if
-        // this segment still uses its index files now, the file that was opened is its own.
+        // The path may by now refer to another segment's index, such as that of a compacted copy.
+        // Check for this after the `open` call: if this segment still uses its index files now, the
+        // file that was opened is its own.
         if self.segment.has_stopped_using_index_files() {
             return None;
         }
         let reason = match opened {
             Ok((file, true)) => return Some(file),
             Ok((_, false)) => crate::checksums::checksum_mismatch_error(),
-            // The error is expected, because a reader may still be using a segment whose files retention has deleted.
+            // The error is expected, because a reader may still be using a segment whose files
+            // retention has deleted.
             Err(_) if self.segment.file.may_be_unlinked() => return None,
             Err(error) => error,
         };
@@ -185,7 +192,8 @@ impl<E: IndexEntry> IndexFileReader<E> {
             && last.is_none_or(is_good_end))
     }
 
-    /// Returns entry number `at`, or `None` if it is out of bounds or invalid. On a cache miss, reads a block of `block_count` entries.
+    /// Returns entry number `at`, or `None` if it is out of bounds or invalid. On a cache miss,
+    /// reads a block of `block_count` entries.
     fn get(&self, at: usize, block_count: usize) -> io::Result<Option<E>> {
         if at >= self.count {
             return Ok(None);
@@ -209,7 +217,8 @@ mod tests {
     use super::*;
     use crate::fs::{Fs as _, StdFs};
 
-    /// Invariant S8: a failed read of an index block leaves the block cache empty. Otherwise the next lookup would decode stale bytes.
+    /// Invariant S8: a failed read of an index block leaves the block cache empty. Otherwise the
+    /// next lookup would decode stale bytes.
     #[test]
     fn s8_a_block_that_could_not_be_read_is_not_cached() {
         // Open a directory in place of the index file, so that every read fails.

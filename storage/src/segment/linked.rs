@@ -1,8 +1,10 @@
-//! Avoids modifying a segment file that has a hard link outside its log, as after an import from Kafka (decision 0038).
+//! Avoids modifying a segment file that has a hard link outside its log, as after an import from
+//! Kafka (decision 0038).
 //!
-//! Such a file is replaced by a copy before it is modified. That happens in two cases: when a truncation shortens the file, and when
-//! recovery shortens the file or makes it the active segment. Appends need no copy, because only sealed segments are linked. Repairs and
-//! the log cleaner need no copy, because they write new files.
+//! Such a file is replaced by a copy before it is modified. That happens in two cases: when a
+//! truncation shortens the file, and when recovery shortens the file or makes it the active
+//! segment. Appends need no copy, because only sealed segments are linked. Repairs and the log
+//! cleaner need no copy, because they write new files.
 
 use std::io;
 use std::path::Path;
@@ -21,8 +23,8 @@ pub(crate) enum HardLinkStatus {
     Own,
     /// The segment's path refers to the file, and so does at least one other hard link.
     Shared,
-    /// The segment's path was removed or now names a different file, but the open file still has a hard link elsewhere. That link may
-    /// belong to another program, such as Kafka.
+    /// The segment's path was removed or now names a different file, but the open file still has a
+    /// hard link elsewhere. That link may belong to another program, such as Kafka.
     Others,
 }
 
@@ -40,7 +42,8 @@ pub(crate) fn classify_hard_links(file: &dyn File, path: &Path) -> io::Result<Ha
     }
 }
 
-/// Replaces `path` with a synced copy of the first `size` bytes of `file`, and returns the copy. The caller syncs the directory.
+/// Replaces `path` with a synced copy of the first `size` bytes of `file`, and returns the copy.
+/// The caller syncs the directory.
 pub(crate) fn replace_with_copy(
     fs: &dyn Fs,
     path: &Path,
@@ -54,7 +57,8 @@ pub(crate) fn replace_with_copy(
     let placed = copy_range_and_sync(file, 0..size, &*copy)
         .and_then(|()| fs.rename(&temporary, path).map_err(Fault::from_io_error));
     if placed.is_err() {
-        // Remove the partial copy to free its disk space. If the removal fails, the copy is removed when the log is next opened.
+        // Remove the partial copy to free its disk space. If the removal fails, the copy is removed
+        // when the log is next opened.
         let _ = fs.remove(&temporary);
     }
     placed.map(|()| copy)

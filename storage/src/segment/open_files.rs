@@ -1,10 +1,13 @@
 //! Limits the number of segment files that the logs of one data directory keep open.
 //!
-//! - Idle files are closed once the number of open files reaches the *eviction threshold*, which is two thirds of the limit.
-//! - The thread that wants to open a file does the closing. It visits open files in round-robin order, and tries to close each file that
-//!   was not used since the previous visit. At the limit, it also tries to close recently used files.
-//! - An idle file with unsynced writes is flushed, and closed at a later visit. While such flushes run, the number of open files can grow
-//!   from the threshold to the limit. At the limit, a writer gets an error if no file can be closed to make room for its file.
+//! - Idle files are closed once the number of open files reaches the *eviction threshold*, which is
+//!   two thirds of the limit.
+//! - The thread that wants to open a file does the closing. It visits open files in round-robin
+//!   order, and tries to close each file that was not used since the previous visit. At the limit,
+//!   it also tries to close recently used files.
+//! - An idle file with unsynced writes is flushed, and closed at a later visit. While such flushes
+//!   run, the number of open files can grow from the threshold to the limit. At the limit, a writer
+//!   gets an error if no file can be closed to make room for its file.
 //! - A read may open a file even at the limit, so the limit can be exceeded.
 
 use std::collections::VecDeque;
@@ -15,16 +18,19 @@ use ottla_platform::sync::Mutex;
 
 use super::file::SegmentFile;
 
-/// The maximum number of open files that one call of `make_room_for_descriptor` visits and tries to close.
+/// The maximum number of open files that one call of `make_room_for_descriptor` visits and tries to
+/// close.
 ///
-/// A file with unsynced writes normally needs three visits: one marks it idle, one requests a flush, and one closes it. Each call
-/// precedes the opening of another file. So by the time all files have had three visits, about 5 % (3 / 64) more files are open.
+/// A file with unsynced writes normally needs three visits: one marks it idle, one requests a
+/// flush, and one closes it. Each call precedes the opening of another file. So by the time all
+/// files have had three visits, about 5 % (3 / 64) more files are open.
 const EVICTION_ATTEMPTS_MAX: usize = 64;
-/// A file can be *pinned*, that is, kept open for a reader. Pinning normally stops near the limit on open files, but is always allowed
-/// while fewer than this many files are open.
+/// A file can be *pinned*, that is, kept open for a reader. Pinning normally stops near the limit
+/// on open files, but is always allowed while fewer than this many files are open.
 const PINNED_FILES_ALWAYS_ALLOWED: usize = 16;
 
-/// A handle for counting and limiting the open segment files of one data directory. Its methods do no disk I/O.
+/// A handle for counting and limiting the open segment files of one data directory. Its methods do
+/// no disk I/O.
 #[derive(Clone, Debug)]
 pub struct SegmentFiles(pub(crate) Arc<OpenFiles>);
 
@@ -39,8 +45,8 @@ impl SegmentFiles {
         self.0.log_count.load(Ordering::Relaxed)
     }
 
-    /// Overrides [`Tuning::open_files`](crate::log_dir::Tuning::open_files). After the limit is lowered, excess files are closed gradually
-    /// as other files are opened.
+    /// Overrides [`Tuning::open_files`](crate::log_dir::Tuning::open_files). After the limit is
+    /// lowered, excess files are closed gradually as other files are opened.
     pub fn set_limit(&self, limit: usize) {
         self.0.limit.store(limit.max(1), Ordering::Relaxed);
     }
@@ -51,8 +57,8 @@ pub(crate) struct OpenFiles {
     limit: AtomicUsize,
     count: AtomicUsize,
     log_count: AtomicUsize,
-    /// The open files, in the order in which `make_room_for_descriptor` will try to close them. Entries of files that have been dropped are
-    /// removed lazily.
+    /// The open files, in the order in which `make_room_for_descriptor` will try to close them.
+    /// Entries of files that have been dropped are removed lazily.
     eviction_queue: Mutex<VecDeque<Weak<SegmentFile>>>,
 }
 
@@ -80,21 +86,23 @@ impl OpenFiles {
         limit - limit / 3
     }
 
-    /// Whether descriptors are plentiful: less than a third of the limit is in use. A small `FileRange` keeps its file open only in that
-    /// case, whereas a large one always does.
+    /// Whether descriptors are plentiful: less than a third of the limit is in use. A small
+    /// `FileRange` keeps its file open only in that case, whereas a large one always does.
     pub(super) fn has_spare_descriptors(&self) -> bool {
         self.count() < self.limit() / 3
     }
 
-    /// Whether another file may be pinned, that is, kept open for as long as a reader needs it. Pinning normally stops at five sixths of
-    /// the limit on open files, so that descriptors remain for writers.
+    /// Whether another file may be pinned, that is, kept open for as long as a reader needs it.
+    /// Pinning normally stops at five sixths of the limit on open files, so that descriptors remain
+    /// for writers.
     pub(super) fn can_pin_another_file(&self) -> bool {
         let limit = self.limit();
         self.count() < PINNED_FILES_ALWAYS_ALLOWED.max(limit - limit / 6)
     }
 
-    /// How close the number of open files is to its limit: 0 up to five sixths of the limit, rising to 100 at the limit. A high value
-    /// suggests slow flushes, because a file with unsynced writes cannot be closed.
+    /// How close the number of open files is to its limit: 0 up to five sixths of the limit, rising
+    /// to 100 at the limit. A high value suggests slow flushes, because a file with unsynced writes
+    /// cannot be closed.
     pub(crate) fn descriptor_shortage_percent(&self) -> usize {
         let span = (self.limit() / 6).max(1);
         let left = self.limit().saturating_sub(self.count());
@@ -122,13 +130,15 @@ impl OpenFiles {
         self.log_count.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Pops the next file that `make_room_for_descriptor` should try to close. Skips the entries of files that have been dropped.
+    /// Pops the next file that `make_room_for_descriptor` should try to close. Skips the entries of
+    /// files that have been dropped.
     fn next_eviction_candidate(&self) -> Option<Arc<SegmentFile>> {
         let mut queue = self.eviction_queue.lock();
         std::iter::from_fn(|| queue.pop_front()).find_map(|file| file.upgrade())
     }
 
-    /// Tries to close idle files if the eviction threshold is reached. Returns whether the number of open files is now below the limit.
+    /// Tries to close idle files if the eviction threshold is reached. Returns whether the number
+    /// of open files is now below the limit.
     pub(super) fn make_room_for_descriptor(&self) -> bool {
         for _ in 0..EVICTION_ATTEMPTS_MAX.min(self.count()) {
             if self.count() < self.eviction_threshold() {

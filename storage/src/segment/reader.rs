@@ -1,6 +1,8 @@
-//! Reads the batches of a segment sequentially through a buffer. The buffer exceeds its configured capacity only to hold a larger batch.
+//! Reads the batches of a segment sequentially through a buffer. The buffer exceeds its configured
+//! capacity only to hold a larger batch.
 //!
-//! The CRC of every batch is checked (invariant S4), so that callers such as the cleaner never rewrite damaged data.
+//! The CRC of every batch is checked (invariant S4), so that callers such as the cleaner never
+//! rewrite damaged data.
 
 use std::ops::Range;
 
@@ -9,8 +11,8 @@ use crate::crc::Crc32c;
 use crate::fs::{File, read_direct_at};
 use crate::segment::scan::ScanError;
 
-/// For a batch above this size, the CRC is verified before the read buffer grows to hold the batch. A corrupt length field therefore
-/// cannot cause a huge allocation.
+/// For a batch above this size, the CRC is verified before the read buffer grows to hold the batch.
+/// A corrupt length field therefore cannot cause a huge allocation.
 const UNVERIFIED_BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// Reads the batches in the first `size` bytes of a file.
@@ -49,7 +51,8 @@ impl<'a> BatchReader<'a> {
         }
     }
 
-    /// Switches to the aligned reads that direct I/O requires. Call this if `fs::try_enable_direct_io` has succeeded.
+    /// Switches to the aligned reads that direct I/O requires. Call this if
+    /// `fs::try_enable_direct_io` has succeeded.
     pub(crate) fn enable_direct_io(&mut self) {
         self.is_direct = true;
     }
@@ -59,7 +62,8 @@ impl<'a> BatchReader<'a> {
         self.read_ahead_end = end.min(self.size);
     }
 
-    /// Exchanges the reader's buffer with `other`, whose contents are ignored. Returns the bytes of the file that `other` then begins with.
+    /// Exchanges the reader's buffer with `other`, whose contents are ignored. Returns the bytes of
+    /// the file that `other` then begins with.
     pub(crate) fn swap_buffer(&mut self, other: &mut Vec<u8>) -> Range<u64> {
         std::mem::swap(&mut self.buffer, other);
         let start = self.position - self.start as u64;
@@ -117,8 +121,8 @@ impl<'a> BatchReader<'a> {
         }
     }
 
-    /// Verifies the next batch like [`Self::next`], but returns only the batch's header. A large batch is read in pieces, so the buffer
-    /// does not grow beyond its configured capacity.
+    /// Verifies the next batch like [`Self::next`], but returns only the batch's header. A large
+    /// batch is read in pieces, so the buffer does not grow beyond its configured capacity.
     pub(crate) fn verify_and_skip_batch(&mut self) -> Result<Option<BatchHeader>, ScanError> {
         if self.is_at_end() || self.buffered_batch_size().is_some() {
             return Ok(self.next()?.map(|batch| *batch.header()));
@@ -137,7 +141,8 @@ impl<'a> BatchReader<'a> {
         }
     }
 
-    /// Advances past a batch whose header is in the buffer. Returns its computed CRC, or `None` if the file ends inside the batch.
+    /// Advances past a batch whose header is in the buffer. Returns its computed CRC, or `None` if
+    /// the file ends inside the batch.
     fn checksum_and_skip(&mut self, size: usize) -> Result<Option<u32>, ScanError> {
         let mut crc = Crc32c::new();
         let mut left = size - CRC_INPUT_START;
@@ -170,7 +175,8 @@ impl<'a> BatchReader<'a> {
         (header.size() <= unread.len()).then_some(header.size())
     }
 
-    /// Reads the next batch into the buffer. Returns its size, or `None` if the batch is incomplete.
+    /// Reads the next batch into the buffer. Returns its size, or `None` if the batch is
+    /// incomplete.
     fn buffer_next_batch(&mut self) -> Result<Option<usize>, ScanError> {
         self.refill_buffer()?;
         if let Some(size) = self.buffered_batch_size() {
@@ -178,7 +184,8 @@ impl<'a> BatchReader<'a> {
         }
         let position = self.position;
         let needed = self.peek()?.size();
-        // A corrupt length must not cause a huge allocation, so check it against the file size, and verify a large batch's CRC first.
+        // A corrupt length must not cause a huge allocation, so check it against the file size, and
+        // verify a large batch's CRC first.
         if needed as u64 > self.size - position {
             return Ok(None);
         }
@@ -290,7 +297,8 @@ mod tests {
         for at in [3, 9, 16, 40, 200, 9000, 90_000, bytes.len() - 1] {
             let mut damaged = bytes.clone();
             damaged[at] ^= 0x40;
-            // Bytes 0 to 7 hold the base offset. The CRC does not cover them, so this reader cannot detect damage there.
+            // Bytes 0 to 7 hold the base offset. The CRC does not cover them, so this reader cannot
+            // detect damage there.
             if at > 7 {
                 assert!(
                     write_and_read_base_offsets(&path, &damaged).is_err(),

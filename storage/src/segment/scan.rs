@@ -1,6 +1,7 @@
 //! Scans the batch headers of a log file, and skips the records.
 //!
-//! A scan stops at the size that the caller gives, not at the end of the file. Later bytes may belong to a write in progress.
+//! A scan stops at the size that the caller gives, not at the end of the file. Later bytes may
+//! belong to a write in progress.
 
 use std::io;
 
@@ -8,7 +9,8 @@ use crate::batch::{BatchHeader, HEADER_SIZE};
 use crate::fs::File;
 use crate::time::WallMillis;
 
-/// The number of bytes that a header scan reads at once. One 4 KiB page is also the usual distance between two indexed batches.
+/// The number of bytes that a header scan reads at once. One 4 KiB page is also the usual distance
+/// between two indexed batches.
 const READ_CHUNK_BYTES: usize = 4096;
 
 /// Why a scan of a segment failed.
@@ -31,7 +33,8 @@ pub enum ScanError {
 }
 
 impl ScanError {
-    /// Whether this error means that the segment file is corrupt, too short or missing. Returns false for other I/O errors, such as `EIO`.
+    /// Whether this error means that the segment file is corrupt, too short or missing. Returns
+    /// false for other I/O errors, such as `EIO`.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Corrupt { .. } => true,
@@ -107,7 +110,8 @@ impl<'a> HeaderScan<'a> {
     }
 }
 
-/// The maximum timestamp of the file's first batch. Returns `None` if `size` is 0 or the batch has no timestamp.
+/// The maximum timestamp of the file's first batch. Returns `None` if `size` is 0 or the batch has
+/// no timestamp.
 pub(crate) fn first_batch_max_timestamp(
     file: &dyn File,
     size: u64,

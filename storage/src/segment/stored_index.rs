@@ -1,4 +1,5 @@
-//! Lookups in a segment's offset index and time index. The same code serves indexes in memory and indexes in files.
+//! Lookups in a segment's offset index and time index. The same code serves indexes in memory and
+//! indexes in files.
 //!
 //! A lookup in a corrupt index does not panic, but may return `None` or a wrong entry.
 
@@ -39,13 +40,15 @@ pub(crate) trait IndexEntries {
         index::last_entry_older_than(self.time_entry_count(), |at| self.time_entry(at), timestamp)
     }
 
-    /// The last entry of the time index. In an index file, it holds the highest timestamp of the whole segment.
+    /// The last entry of the time index. In an index file, it holds the highest timestamp of the
+    /// whole segment.
     fn last_time_entry(&self) -> Option<TimeEntry> {
         self.time_entry(self.time_entry_count().checked_sub(1)?)
     }
 
-    /// Builds an appendable index from the entries below the offset `end`, for the segment at `base`. Stops at an entry that cannot be
-    /// read. Returns `None` if the entries do not form a valid index.
+    /// Builds an appendable index from the entries below the offset `end`, for the segment at
+    /// `base`. Stops at an entry that cannot be read. Returns `None` if the entries do not form a
+    /// valid index.
     fn build_index_below(
         &self,
         base: Offset,

@@ -1,9 +1,10 @@
-//! Tracks which bytes of a segment this process has recently written or verified. These bytes are *trusted*: a fetch may return them
-//! without verifying their CRCs again (invariant S9).
+//! Tracks which bytes of a segment this process has recently written or verified. These bytes are
+//! *trusted*: a fetch may return them without verifying their CRCs again (invariant S9).
 //!
-//! Being in the page cache does not prove that bytes are intact, because read-ahead caches damaged pages too. Recent use is better
-//! evidence: a page that was used a few seconds ago is very unlikely to have been evicted and read from the disk again. If a reader
-//! finds that trusted bytes have left the page cache, it revokes the trust in the whole segment.
+//! Being in the page cache does not prove that bytes are intact, because read-ahead caches damaged
+//! pages too. Recent use is better evidence: a page that was used a few seconds ago is very
+//! unlikely to have been evicted and read from the disk again. If a reader finds that trusted bytes
+//! have left the page cache, it revokes the trust in the whole segment.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,19 +16,21 @@ use arc_swap::ArcSwapOption;
 use crate::ids::Offset;
 use crate::time::MonoMillis;
 
-/// For up to this long after bytes were written or verified, a fetch may return them without verifying their CRCs again.
+/// For up to this long after bytes were written or verified, a fetch may return them without
+/// verifying their CRCs again.
 const CRC_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Records when a range of a segment was known to be intact. The stamp is void once the segment's `revocations` counter differs from the
-/// value stored here. `VerificationCache::invalidate` increments that counter.
+/// Records when a range of a segment was known to be intact. The stamp is void once the segment's
+/// `revocations` counter differs from the value stored here. `VerificationCache::invalidate`
+/// increments that counter.
 #[derive(Clone, Copy, Debug)]
 struct VerificationStamp {
     at: MonoMillis,
     revocations: u64,
 }
 
-/// Remembers the most recently verified byte range of one segment, so that reads of that range can skip the CRC check. Incrementing
-/// `revocations` makes reads verify the segment's bytes again.
+/// Remembers the most recently verified byte range of one segment, so that reads of that range can
+/// skip the CRC check. Incrementing `revocations` makes reads verify the segment's bytes again.
 #[derive(Debug, Default)]
 pub(crate) struct VerificationCache {
     revocations: AtomicU64,
@@ -38,14 +41,16 @@ pub(crate) struct VerificationCache {
 #[derive(Clone, Debug)]
 pub(crate) struct VerifiedRange {
     pub(crate) bytes: Range<u64>,
-    /// The verified range expressed as offsets. Every record of the segment whose offset is in this range lies within `bytes`.
+    /// The verified range expressed as offsets. Every record of the segment whose offset is in this
+    /// range lies within `bytes`.
     pub(crate) offsets: Range<Offset>,
 }
 
 /// Tracks which bytes of the active segment were written recently.
 ///
-/// Each element is a byte position and a time: the bytes from that position on were written at that time or later. Under steady writes,
-/// a new element is added every `CRC_RECHECK_INTERVAL / 2`. Only the last two are kept, the older one first.
+/// Each element is a byte position and a time: the bytes from that position on were written at that
+/// time or later. Under steady writes, a new element is added every `CRC_RECHECK_INTERVAL / 2`.
+/// Only the last two are kept, the older one first.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RecentWrites([Option<TimedWritePosition>; 2]);
 
@@ -108,8 +113,9 @@ impl RecentWrites {
         }
     }
 
-    /// Whether the bytes from `position` on are known to have been written within `CRC_RECHECK_INTERVAL`, with no
-    /// `VerificationCache::invalidate` call since. A fetch may return such bytes without verifying their CRCs.
+    /// Whether the bytes from `position` on are known to have been written within
+    /// `CRC_RECHECK_INTERVAL`, with no `VerificationCache::invalidate` call since. A fetch may
+    /// return such bytes without verifying their CRCs.
     pub(crate) fn is_position_recently_written(
         &self,
         verification_cache: &VerificationCache,
@@ -123,8 +129,9 @@ impl RecentWrites {
         })
     }
 
-    /// Whether the records from `offset` on are known to have been written within `CRC_RECHECK_INTERVAL`, with no
-    /// `VerificationCache::invalidate` call since. A fetch may return such records without verifying their CRCs.
+    /// Whether the records from `offset` on are known to have been written within
+    /// `CRC_RECHECK_INTERVAL`, with no `VerificationCache::invalidate` call since. A fetch may
+    /// return such records without verifying their CRCs.
     pub(crate) fn is_offset_recently_written(
         &self,
         verification_cache: &VerificationCache,

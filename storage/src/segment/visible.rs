@@ -1,7 +1,8 @@
-//! A segment as seen through a `LogView`, which is a reader's snapshot of the log. Appends after the snapshot are not visible.
+//! A segment as seen through a `LogView`, which is a reader's snapshot of the log. Appends after
+//! the snapshot are not visible.
 //!
-//! Invariant S8: an index only provides a position at or before the target of a search. If the index is missing or is found to be damaged,
-//! the search scans the segment from its start.
+//! Invariant S8: an index only provides a position at or before the target of a search. If the
+//! index is missing or is found to be damaged, the search scans the segment from its start.
 
 use std::sync::Arc;
 
@@ -17,12 +18,14 @@ use crate::index::{IndexLimits, SegmentIndex};
 use crate::time::WallMillis;
 use crate::view::ReadError;
 
-/// The first `size` bytes of a segment. They are the bytes that existed when the reader's `LogView` snapshot was taken.
+/// The first `size` bytes of a segment. They are the bytes that existed when the reader's `LogView`
+/// snapshot was taken.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct VisibleSegment<'a> {
     pub(crate) segment: &'a Arc<Segment>,
     pub(crate) size: u64,
-    /// For the active segment, the snapshot of its indexes that the `LogView` holds. `None` for a sealed segment.
+    /// For the active segment, the snapshot of its indexes that the `LogView` holds. `None` for a
+    /// sealed segment.
     pub(crate) index: Option<&'a SegmentIndexSnapshot>,
 }
 
@@ -36,7 +39,8 @@ impl<'a> VisibleSegment<'a> {
         }
     }
 
-    /// Converts a scan error into a `ReadError`. If the error indicates damage, also marks the segment as suspect (in need of repair).
+    /// Converts a scan error into a `ReadError`. If the error indicates damage, also marks the
+    /// segment as suspect (in need of repair).
     pub(crate) fn on_scan_error(&self, source: ScanError) -> ReadError {
         self.segment.report_error_if_damage(&source);
         ReadError::Segment {
@@ -125,8 +129,8 @@ impl<'a> VisibleSegment<'a> {
         }
     }
 
-    /// Finds the batch that ends at the byte `position`, and returns its last offset plus one. `position` must be a batch boundary. For
-    /// position 0, returns the segment's base offset.
+    /// Finds the batch that ends at the byte `position`, and returns its last offset plus one.
+    /// `position` must be a batch boundary. For position 0, returns the segment's base offset.
     pub(crate) fn end_offset_at_position(&self, position: u64) -> Result<Offset, ScanError> {
         let floor = position
             .checked_sub(1)
@@ -157,8 +161,9 @@ impl<'a> VisibleSegment<'a> {
         let mut scan = self.scan_headers_from(from)?;
         while let Some((position, header)) = scan.next()? {
             if header.last_offset() >= offset {
-                // The scan started at `from`, which comes from the index unless it is 0. If the very first batch already begins after
-                // `offset`, the index may have pointed past the wanted batch. Fail, so that the caller scans from the start of the segment.
+                // The scan started at `from`, which comes from the index unless it is 0. If the
+                // very first batch already begins after `offset`, the index may have pointed past
+                // the wanted batch. Fail, so that the caller scans from the start of the segment.
                 let is_too_far = position == from && from > 0 && header.base_offset() > offset;
                 return if is_too_far {
                     Err(ScanError::Corrupt { position })
@@ -170,7 +175,8 @@ impl<'a> VisibleSegment<'a> {
         Ok(None)
     }
 
-    /// Returns the batch boundary at which to start a search for `timestamp`. All records before the boundary have lower timestamps.
+    /// Returns the batch boundary at which to start a search for `timestamp`. All records before
+    /// the boundary have lower timestamps.
     pub(crate) fn boundary_before_timestamp(&self, timestamp: WallMillis) -> BatchBoundary {
         let early = self.search_index(|index| index.last_time_entry_before(timestamp));
         early.map_or_else(
@@ -179,8 +185,8 @@ impl<'a> VisibleSegment<'a> {
         )
     }
 
-    /// The highest timestamp of a sealed segment. Uses the cached value, or else the last time index entry, or else a scan of the batch
-    /// headers.
+    /// The highest timestamp of a sealed segment. Uses the cached value, or else the last time
+    /// index entry, or else a scan of the batch headers.
     pub(crate) fn sealed_max_timestamp(&self) -> Result<Option<MaxTimestampAndOffset>, ScanError> {
         if let Some(known) = self.segment.cached_max_timestamp() {
             return Ok(*known);

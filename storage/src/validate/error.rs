@@ -1,4 +1,5 @@
-//! The errors of batch validation. The broker, not this crate, maps them to the protocol's error codes.
+//! The errors of batch validation. The broker, not this crate, maps them to the protocol's error
+//! codes.
 
 use crate::batch::{BuildError, DecompressError, RecordError, UnknownCompression};
 use crate::ids::ProducerId;
@@ -22,7 +23,8 @@ pub enum ValidateError {
     /// The batch's length or magic byte is invalid (`CORRUPT_MESSAGE`).
     #[error("the records are corrupt")]
     Corrupt,
-    /// More bytes follow the first batch, although only one batch for each partition is allowed (`INVALID_RECORD`).
+    /// More bytes follow the first batch, although only one batch for each partition is allowed
+    /// (`INVALID_RECORD`).
     #[error(
         "{trailing} bytes follow the first batch, but a request may have only one batch for each partition"
     )]
@@ -39,7 +41,8 @@ pub enum ValidateError {
     /// The batch exceeds `max.message.bytes` (`MESSAGE_TOO_LARGE`).
     #[error("a batch of {size} bytes is larger than max.message.bytes {size_max}")]
     TooLarge {
-        /// The batch's size in bytes. If recompression was stopped at the limit, this is the size of the output so far.
+        /// The batch's size in bytes. If recompression was stopped at the limit, this is the size
+        /// of the output so far.
         size: usize,
         /// The value of `max.message.bytes`.
         size_max: usize,
@@ -91,16 +94,19 @@ pub enum ValidateError {
     /// The batch has a delete horizon, which only compaction may set (`INVALID_RECORD`).
     #[error("clients may not set a delete horizon")]
     DeleteHorizon,
-    /// The batch has the timestamp type `LogAppendTime`, which only a leader may set (`INVALID_TIMESTAMP`).
+    /// The batch has the timestamp type `LogAppendTime`, which only a leader may set
+    /// (`INVALID_TIMESTAMP`).
     #[error("clients may not set the timestamp type LogAppendTime")]
     LogAppendTime,
     /// A codec number that does not exist (`UNSUPPORTED_COMPRESSION_TYPE`).
     #[error(transparent)]
     UnknownCompression(#[from] UnknownCompression),
-    /// The batch uses zstd, but the request's version does not support it (`UNSUPPORTED_COMPRESSION_TYPE`).
+    /// The batch uses zstd, but the request's version does not support it
+    /// (`UNSUPPORTED_COMPRESSION_TYPE`).
     #[error("zstd needs Produce version 7 or later")]
     ZstdTooEarly,
-    /// The records do not decompress, or use a codec feature that Java clients cannot read (`INVALID_RECORD`).
+    /// The records do not decompress, or use a codec feature that Java clients cannot read
+    /// (`INVALID_RECORD`).
     #[error("the records do not decompress: {0}")]
     Decompress(DecompressError),
     /// The decompressed records exceed the size limit (`MESSAGE_TOO_LARGE`).
@@ -118,10 +124,12 @@ pub enum ValidateError {
         /// The invalid records, in batch order. A long list is truncated.
         records: Vec<RejectedRecord>,
     },
-    /// At least one timestamp is out of range (`INVALID_TIMESTAMP`). `records` is empty if only the header was checked.
+    /// At least one timestamp is out of range (`INVALID_TIMESTAMP`). `records` is empty if only the
+    /// header was checked.
     #[error("timestamps out of range in {} records", records.len())]
     InvalidTimestamps {
-        /// All invalid records, not only those with a bad timestamp, in batch order. A long list is truncated.
+        /// All invalid records, not only those with a bad timestamp, in batch order. A long list is
+        /// truncated.
         records: Vec<RejectedRecord>,
     },
     /// Recompressing the batch with the topic's codec failed (`UNKNOWN_SERVER_ERROR`).

@@ -1,4 +1,5 @@
-//! Validates each record of a client's batch, and recompresses the batch in the same pass if the topic requires another codec.
+//! Validates each record of a client's batch, and recompresses the batch in the same pass if the
+//! topic requires another codec.
 
 use std::io::{self, Write};
 use std::ops::ControlFlow;
@@ -11,13 +12,16 @@ use crate::batch::{
 };
 use crate::time::WallMillis;
 
-/// The maximum number of invalid records that are reported. Without a limit, a small request could cause a very large response.
+/// The maximum number of invalid records that are reported. Without a limit, a small request could
+/// cause a very large response.
 const RECORD_ERRORS_MAX: usize = 1000;
-/// The typical compression ratio of clients' batches. It is used to estimate the CPU cost of validating a batch before decompressing it.
+/// The typical compression ratio of clients' batches. It is used to estimate the CPU cost of
+/// validating a batch before decompressing it.
 const TYPICAL_COMPRESSION_RATIO: usize = 4;
 
-/// Checks every record of `batch`. If the codecs `source` and `target` differ, also recompresses the batch with `target`. Returns
-/// `Check::Longer` if the estimated or the actual cost exceeds the CPU budget `work_left`.
+/// Checks every record of `batch`. If the codecs `source` and `target` differ, also recompresses
+/// the batch with `target`. Returns `Check::Longer` if the estimated or the actual cost exceeds the
+/// CPU budget `work_left`.
 pub(super) fn check_and_recompress(
     batch: &BatchView<'_>,
     source: Compression,
@@ -78,7 +82,8 @@ pub(super) fn check_and_recompress(
     Ok(Check::Passed(Checked { max_timestamp }, rewritten))
 }
 
-/// Collects the highest timestamp and the invalid records while the records of one batch are checked.
+/// Collects the highest timestamp and the invalid records while the records of one batch are
+/// checked.
 #[derive(Debug)]
 struct RecordValidator {
     max_timestamp: WallMillis,
@@ -109,7 +114,8 @@ impl RecordValidator {
         }
     }
 
-    /// Fails if any record was rejected. Otherwise returns the highest timestamp, or `WallMillis::NONE` if all timestamps are negative.
+    /// Fails if any record was rejected. Otherwise returns the highest timestamp, or
+    /// `WallMillis::NONE` if all timestamps are negative.
     fn into_result(self) -> Result<WallMillis, ValidateError> {
         match self.rejected {
             records if self.has_invalid_timestamp => {
@@ -139,7 +145,8 @@ fn reason_to_reject_record(
     (!is_in_range).then_some(RejectReason::Timestamp { timestamp, now })
 }
 
-/// Whether the topic accepts this timestamp. A missing timestamp is always accepted, and so is any timestamp with `LogAppendTime`.
+/// Whether the topic accepts this timestamp. A missing timestamp is always accepted, and so is any
+/// timestamp with `LogAppendTime`.
 #[inline]
 pub(super) fn is_timestamp_accepted(
     timestamp: WallMillis,
@@ -181,7 +188,8 @@ impl Recompressor {
 }
 
 impl Write for Recompressor {
-    /// Fails if earlier writes have made the output larger than `max.message.bytes`. This bounds the memory that an oversized batch uses.
+    /// Fails if earlier writes have made the output larger than `max.message.bytes`. This bounds
+    /// the memory that an oversized batch uses.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.compressor.output_size() > self.size_max {
             return Err(io::ErrorKind::FileTooLarge.into());

@@ -1,4 +1,5 @@
-//! Tests that invalid batches are rejected with the right errors, and that an accepted batch also passes the log's own checks.
+//! Tests that invalid batches are rejected with the right errors, and that an accepted batch also
+//! passes the log's own checks.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -36,7 +37,8 @@ fn valid_batch() -> Vec<u8> {
     three_record_builder(Compression::None).build().unwrap()
 }
 
-/// Returns `valid_batch()` with `bytes` written over it at position `at`, and with the CRC recomputed.
+/// Returns `valid_batch()` with `bytes` written over it at position `at`, and with the CRC
+/// recomputed.
 fn patched_batch(at: usize, bytes: &[u8]) -> Vec<u8> {
     patch_and_fix_crc(valid_batch(), at, bytes)
 }
@@ -117,8 +119,8 @@ fn invalid_framing_or_a_nonzero_base_offset_is_refused() {
     assert_refused!(patched_batch(0, &[0xff]), ValidateError::BaseOffset { .. });
 }
 
-/// A flipped bit in the bytes that the CRC covers must cause the CRC error, which is retriable. An error about an invalid header would be
-/// fatal for the client.
+/// A flipped bit in the bytes that the CRC covers must cause the CRC error, which is retriable. An
+/// error about an invalid header would be fatal for the client.
 #[test]
 fn a_flipped_bit_is_reported_as_a_crc_error() {
     let good = valid_batch();
@@ -188,7 +190,8 @@ fn malformed_records_are_rejected() {
         ..Policy::default()
     };
     validate_with_policy(&mut patched_batch(HEADER_SIZE, &[2]), &header).unwrap();
-    // Change the second record's offset delta from 1 to 2, which is 4 in zigzag encoding. The delta is the fourth byte of this record.
+    // Change the second record's offset delta from 1 to 2, which is 4 in zigzag encoding. The delta
+    // is the fourth byte of this record.
     let record_size = valid_batch()[HEADER_SIZE..].len() / 3;
     let lie = patched_batch(HEADER_SIZE + record_size + 3, &[4]);
     let ValidateError::InvalidRecords { records } = expect_validation_error(lie) else {
@@ -317,8 +320,9 @@ fn log_append_time_changes_the_header_but_not_the_records() {
     );
 }
 
-/// Some clients send compressed batches with -1 as the maximum timestamp. The broker must compute the real maximum. Otherwise timestamp
-/// lookups would skip such a batch, and retention would not know the batch's age.
+/// Some clients send compressed batches with -1 as the maximum timestamp. The broker must compute
+/// the real maximum. Otherwise timestamp lookups would skip such a batch, and retention would not
+/// know the batch's age.
 #[test]
 fn a_missing_max_timestamp_is_computed_even_in_a_compressed_batch() {
     for codec in Compression::ALL {
@@ -355,7 +359,8 @@ fn zstd_is_rejected_in_old_produce_versions() {
     validate_with_policy(&mut records, &Policy::default()).unwrap();
 }
 
-/// Regression: a batch with invalid compressed data was acknowledged, and no consumer could read past it.
+/// Regression: a batch with invalid compressed data was acknowledged, and no consumer could read
+/// past it.
 #[test]
 fn invalid_compressed_data_is_refused() {
     for codec in Compression::ALL.into_iter().skip(1) {
@@ -376,7 +381,8 @@ fn invalid_compressed_data_is_refused() {
     }
 }
 
-/// Truncated compressed data can make consumers fail, even if only the end of the last record or the codec's trailer is missing.
+/// Truncated compressed data can make consumers fail, even if only the end of the last record or
+/// the codec's trailer is missing.
 #[test]
 fn truncated_compressed_records_are_refused() {
     for codec in Compression::ALL.into_iter().skip(1) {
@@ -426,13 +432,15 @@ fn lz4_with_linked_blocks_or_several_frames_is_refused() {
         pack(BlockMode::Independent, &[one, other]),
     ] {
         assert_refused!(batch.clone(), ValidateError::Decompress(_));
-        // The broker rejects this batch from a producer, but must still be able to read it, because an existing log may contain it.
+        // The broker rejects this batch from a producer, but must still be able to read it, because
+        // an existing log may contain it.
         let stored = BatchView::parse(&batch).unwrap();
         assert_eq!(stored.records(1 << 20).unwrap().body(), body);
     }
 }
 
-/// `max.decompressed.message.bytes` limits each record of a compressed batch, not the total size of the records.
+/// `max.decompressed.message.bytes` limits each record of a compressed batch, not the total size of
+/// the records.
 #[test]
 fn the_decompressed_size_of_each_record_is_limited() {
     let size = valid_batch()[HEADER_SIZE..].len() / 3 - 1;
@@ -461,8 +469,8 @@ fn the_decompressed_size_of_each_record_is_limited() {
     }
 }
 
-/// A few compressed bytes may expand to gigabytes, so `check` has a CPU budget. With a small budget it stops early, and with an unlimited
-/// budget it accepts the same batch.
+/// A few compressed bytes may expand to gigabytes, so `check` has a CPU budget. With a small budget
+/// it stops early, and with an unlimited budget it accepts the same batch.
 #[test]
 fn validation_stops_when_its_cpu_budget_is_exhausted() {
     let value = vec![0; 3 << 20];
@@ -555,8 +563,9 @@ fn a_batch_that_exceeds_the_size_limit_after_recompression_is_refused() {
 }
 
 proptest! {
-    /// Validating a batch with a correct CRC but corrupt contents does not panic. If validation accepts the batch, then the batch also
-    /// passes the `LogOrder` check that followers and recovery use.
+    /// Validating a batch with a correct CRC but corrupt contents does not panic. If validation
+    /// accepts the batch, then the batch also passes the `LogOrder` check that followers and
+    /// recovery use.
     #[test]
     fn an_accepted_batch_is_readable_and_matches_its_header(
         damage in vec((21..200_usize, any::<u8>()), 0..6),
@@ -592,8 +601,9 @@ proptest! {
     }
 }
 
-/// By default, a timestamp more than an hour in the future is rejected. A record dated next year would keep its segment from expiring until
-/// then, and later records in the segment would get no time index entries.
+/// By default, a timestamp more than an hour in the future is rejected. A record dated next year
+/// would keep its segment from expiring until then, and later records in the segment would get no
+/// time index entries.
 #[test]
 fn timestamps_more_than_an_hour_ahead_are_refused() {
     let hour = 3_600_000;

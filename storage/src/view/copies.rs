@@ -1,6 +1,8 @@
-//! Copies of segment bytes that were in memory anyway, and that save a reader from reading the file.
+//! Copies of segment bytes that were in memory anyway, and that save a reader from reading the
+//! file.
 //!
-//! A copy is optional. Its memory is limited whatever the number of logs and readers, and a reader that gets none reads the file.
+//! A copy is optional. Its memory is limited whatever the number of logs and readers, and a reader
+//! that gets none reads the file.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -10,14 +12,18 @@ use std::sync::{Arc, Weak};
 
 use ottla_platform::sync::Mutex;
 
-/// Up to this size, copying an appended batch costs much less than the system call that reads it back.
+/// Up to this size, copying an appended batch costs much less than the system call that reads it
+/// back.
 const APPEND_BYTES_MAX: usize = 4 << 10;
-/// The number of its latest appends that a thread keeps. Readers that wait for records take them long before they are displaced.
+/// The number of its latest appends that a thread keeps. Readers that wait for records take them
+/// long before they are displaced.
 const APPENDS_KEPT: usize = 64;
 
-/// The size limit of a buffer for verification. It holds the 1 MiB that clients fetch from a partition by default.
+/// The size limit of a buffer for verification. It holds the 1 MiB that clients fetch from a
+/// partition by default.
 pub(super) const BUFFER_BYTES_MAX: usize = (1 << 20) + (64 << 10);
-/// The number of such buffers in the process. More bytes would leave the CPU's caches before they are sent, and save nothing.
+/// The number of such buffers in the process. More bytes would leave the CPU's caches before they
+/// are sent, and save nothing.
 const BUFFER_COUNT: usize = 8;
 
 /// The buffers that are not lent.
@@ -39,7 +45,8 @@ pub(crate) struct SegmentCopy {
 }
 
 impl SegmentCopy {
-    /// Copies a small batch that was just written at `position`. The copy lasts until the calling thread has made [`APPENDS_KEPT`] more.
+    /// Copies a small batch that was just written at `position`. The copy lasts until the calling
+    /// thread has made [`APPENDS_KEPT`] more.
     pub(crate) fn of_append(batch: &[u8], position: u64) -> Weak<Self> {
         if batch.len() > APPEND_BYTES_MAX {
             return Weak::new();

@@ -1,5 +1,6 @@
-//! Reports a log's damage: its *holes* (ranges of lost offsets) and its *suspect* segments (segments that failed an integrity check).
-//! Also implements the *scrub*, a background pass that verifies logs in order to find damage before a consumer does.
+//! Reports a log's damage: its *holes* (ranges of lost offsets) and its *suspect* segments
+//! (segments that failed an integrity check). Also implements the *scrub*, a background pass that
+//! verifies logs in order to find damage before a consumer does.
 
 use std::io;
 use std::ops::Range;
@@ -18,18 +19,21 @@ use crate::segment::{FileKind, Segment};
 /// The result of one step of a scrub, the background pass that verifies logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scrubbed {
-    /// The offset at which the scrub of this log continues, or `None` if it has reached the end of the log.
+    /// The offset at which the scrub of this log continues, or `None` if it has reached the end of
+    /// the log.
     pub next: Option<Offset>,
     /// The number of bytes that this step verified, or 0 if the segment was corrupt or unreadable.
     pub bytes: u64,
     /// Whether this step found damage in the segment file or in its index files.
     pub is_damaged: bool,
-    /// Whether this step skipped the rest of the segment after a read error, without concluding that the segment is damaged.
+    /// Whether this step skipped the rest of the segment after a read error, without concluding
+    /// that the segment is damaged.
     pub is_unread: bool,
 }
 
 impl LogView {
-    /// The ranges of offsets whose records this replica has lost, in ascending order. Neighbouring ranges are not merged.
+    /// The ranges of offsets whose records this replica has lost, in ascending order. Neighbouring
+    /// ranges are not merged.
     pub fn holes(&self) -> impl Iterator<Item = Range<Offset>> {
         (0..self.segments.len()).filter_map(|at| self.lost_offsets_of_segment(at))
     }
@@ -50,22 +54,25 @@ impl LogView {
         })
     }
 
-    /// Whether a segment has failed an integrity check and awaits repair. The repair copies the intact batches into new segments.
+    /// Whether a segment has failed an integrity check and awaits repair. The repair copies the
+    /// intact batches into new segments.
     pub fn is_suspect(&self) -> bool {
         self.segments
             .iter()
             .any(|segment| segment.is_damage_suspected())
     }
 
-    /// Makes later reads of this log verify CRCs again, even for bytes that were recently written or verified.
+    /// Makes later reads of this log verify CRCs again, even for bytes that were recently written
+    /// or verified.
     pub fn distrust(&self) {
         self.segments
             .iter()
             .for_each(|segment| segment.verification_cache.invalidate());
     }
 
-    /// Verifies about `bytes_max` bytes of one segment, starting at or before the offset `from`. The reads bypass the page cache if the
-    /// file system supports direct I/O. If a batch is damaged, the segment is marked for repair and the rest of it is skipped.
+    /// Verifies about `bytes_max` bytes of one segment, starting at or before the offset `from`.
+    /// The reads bypass the page cache if the file system supports direct I/O. If a batch is
+    /// damaged, the segment is marked for repair and the rest of it is skipped.
     pub fn scrub(&self, from: Offset, bytes_max: u64) -> Scrubbed {
         let from = from.max(self.log_start);
         let at = self.index_of_segment_containing(from);
@@ -79,8 +86,8 @@ impl LogView {
             .segment_at_index(at)
             .filter(|segment| from < self.log_end && !segment.segment.is_hole());
         if let Some(segment) = segment {
-            // Report damage only if the I/O thread has no pending jobs for this log. A pending job may rename or replace the segment's
-            // files, which would look like damage.
+            // Report damage only if the I/O thread has no pending jobs for this log. A pending job
+            // may rename or replace the segment's files, which would look like damage.
             let is_settled = || segment.segment.home().jobs.load(Ordering::Acquire) == 0;
             let was_settled = is_settled();
             let is_first_step = from <= segment.base().max(self.log_start);
@@ -119,7 +126,8 @@ impl LogView {
         scrubbed
     }
 
-    /// Whether `segment` belongs to a closed log that was too small to need index files, and therefore has none.
+    /// Whether `segment` belongs to a closed log that was too small to need index files, and
+    /// therefore has none.
     fn was_closed_without_index(&self, segment: &Segment) -> bool {
         // Do not count the empty segment that `view_of_closed_log` appends to the view.
         let count = self.segments.len().saturating_sub(1);
@@ -131,8 +139,9 @@ impl LogView {
     }
 }
 
-/// Verifies a segment's batches, starting at `anchor`, and returns the boundary after the last verified batch. Stops at the end of the
-/// segment, or as soon as it has both passed the offset `through` and verified `bytes_max` bytes. It can therefore exceed `bytes_max`.
+/// Verifies a segment's batches, starting at `anchor`, and returns the boundary after the last
+/// verified batch. Stops at the end of the segment, or as soon as it has both passed the offset
+/// `through` and verified `bytes_max` bytes. It can therefore exceed `bytes_max`.
 fn verify_batches_on_disk(
     expected: SegmentExpectations<'_>,
     anchor: BatchBoundary,
@@ -140,7 +149,8 @@ fn verify_batches_on_disk(
     bytes_max: u64,
 ) -> Result<BatchBoundary, ScanError> {
     let segment = expected.segment.segment;
-    // Open the file by its path, because the segment's own descriptor would not reveal that the file has been removed.
+    // Open the file by its path, because the segment's own descriptor would not reveal that the
+    // file has been removed.
     let file = segment
         .home()
         .fs
@@ -164,8 +174,8 @@ fn verify_batches_on_disk(
     Ok(reader.next_boundary())
 }
 
-/// Verifies the segment's offset index and time index against their checksums. If either file is missing or damaged, marks the indexes as
-/// unusable and returns false.
+/// Verifies the segment's offset index and time index against their checksums. If either file is
+/// missing or damaged, marks the indexes as unusable and returns false.
 fn scrub_indexes(segment: &Segment) -> bool {
     [FileKind::OffsetIndex, FileKind::TimeIndex]
         .into_iter()

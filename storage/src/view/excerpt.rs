@@ -1,7 +1,9 @@
-//! An *excerpt* is a part of a log that can be uploaded to an object store and read without the log (docs/formats/remote-objects.md).
+//! An *excerpt* is a part of a log that can be uploaded to an object store and read without the log
+//! (docs/formats/remote-objects.md).
 //!
-//! An excerpt holds whole batches of one segment, and a list of the aborted transactions that overlap these batches. The list is
-//! complete if the batches were below the last stable offset when the excerpt was created.
+//! An excerpt holds whole batches of one segment, and a list of the aborted transactions that
+//! overlap these batches. The list is complete if the batches were below the last stable offset
+//! when the excerpt was created.
 
 use std::io;
 use std::ops::Range;
@@ -22,7 +24,8 @@ use crate::time::WallMillis;
 /// The last bytes of an excerpt: the format version, and the magic.
 const VERSION_AND_MAGIC: [u8; 6] = *b"\0\x01OTCK";
 
-/// Consecutive batches of one segment, encoded so that they can be stored in an object store and read without the log.
+/// Consecutive batches of one segment, encoded so that they can be stored in an object store and
+/// read without the log.
 #[derive(Clone, Debug)]
 pub struct Excerpt {
     /// The batches, followed by their aborted transactions and a trailer.
@@ -40,35 +43,40 @@ pub struct Excerpt {
 pub struct SegmentOutline {
     /// The offset after the segment's last batch.
     pub end: Offset,
-    /// The segment's size in bytes, without the batches below the offset `from` that was passed to `LogView::outlines`.
+    /// The segment's size in bytes, without the batches below the offset `from` that was passed to
+    /// `LogView::outlines`.
     pub bytes: u64,
     /// The segment's highest timestamp, or the time of its last write if no record has a timestamp.
     pub newest: WallMillis,
-    /// The segment's highest timestamp. If that is in the future, or no record has a timestamp, this is the time of the last write instead.
+    /// The segment's highest timestamp. If that is in the future, or no record has a timestamp,
+    /// this is the time of the last write instead.
     pub written: WallMillis,
     /// Whether the segment has been rolled. False for the active segment.
     pub is_sealed: bool,
 }
 
 impl Excerpt {
-    /// Returns the part of an encoded excerpt that holds the batches, or `None` if `bytes` is not an excerpt.
+    /// Returns the part of an encoded excerpt that holds the batches, or `None` if `bytes` is not
+    /// an excerpt.
     pub fn records(bytes: &[u8]) -> Option<&[u8]> {
         Some(split_excerpt(bytes)?.0)
     }
 }
 
-/// Splits an encoded `Excerpt` (a part of a log, as stored in the object store) into its batches and its list of aborted transactions.
+/// Splits an encoded `Excerpt` (a part of a log, as stored in the object store) into its batches
+/// and its list of aborted transactions.
 fn split_excerpt(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (rest, length) = bytes.strip_suffix(&VERSION_AND_MAGIC)?.split_last_chunk()?;
     rest.split_at_checked(usize::try_from(u64::from_be_bytes(*length)).ok()?)
 }
 
 impl LogView {
-    /// Copies the first batches in `offsets` into an `Excerpt`, and verifies their CRCs. Takes up to `bytes_max` bytes from one segment,
-    /// but at least one batch.
+    /// Copies the first batches in `offsets` into an `Excerpt`, and verifies their CRCs. Takes up
+    /// to `bytes_max` bytes from one segment, but at least one batch.
     ///
     /// # Errors
-    /// Fails like [`LogView::read`], or with `ReadError::Records` if `offsets` contains no whole batch or a copied batch is corrupt.
+    /// Fails like [`LogView::read`], or with `ReadError::Records` if `offsets` contains no whole
+    /// batch or a copied batch is corrupt.
     pub fn excerpt(&self, offsets: Range<Offset>, bytes_max: u64) -> Result<Excerpt, ReadError> {
         let base = offsets.start;
         let range = self.read(
@@ -96,7 +104,8 @@ impl LogView {
         let mut end = None;
         let mut max_timestamp = WallMillis::NONE;
         for batch in Batches::new(records) {
-            // The excerpt may become the only copy of these records, so check the CRC even if they were recently written.
+            // The excerpt may become the only copy of these records, so check the CRC even if they
+            // were recently written.
             let Some(batch) = batch.ok().filter(crate::batch::BatchView::is_crc_valid) else {
                 range.distrust();
                 end = None;
@@ -116,10 +125,12 @@ impl LogView {
         })
     }
 
-    /// Creates a view for reading an `Excerpt` (batches encoded for the object store) as if it were a log whose start offset is `start`.
+    /// Creates a view for reading an `Excerpt` (batches encoded for the object store) as if it were
+    /// a log whose start offset is `start`.
     ///
-    /// `bytes` and `file` must both contain the excerpt. This call parses `bytes`, and later reads use `file`. `LogView::read` verifies no
-    /// CRCs on this view, so the caller must ensure that the file is intact (invariant S9).
+    /// `bytes` and `file` must both contain the excerpt. This call parses `bytes`, and later reads
+    /// use `file`. `LogView::read` verifies no CRCs on this view, so the caller must ensure that
+    /// the file is intact (invariant S9).
     ///
     /// # Errors
     /// The bytes are not an excerpt.
@@ -172,8 +183,9 @@ impl LogView {
         })
     }
 
-    /// Returns the total size of the batches in `offsets`, and the number of segments that hold them. Counts from the batch that holds
-    /// `offsets.start` to the last batch below `offsets.end`. Returns `None` if a batch is lost or cannot be read.
+    /// Returns the total size of the batches in `offsets`, and the number of segments that hold
+    /// them. Counts from the batch that holds `offsets.start` to the last batch below
+    /// `offsets.end`. Returns `None` if a batch is lost or cannot be read.
     pub fn measure(&self, offsets: Range<Offset>) -> Option<(u64, usize)> {
         let mut bytes = 0;
         let mut segments = 0;
@@ -183,7 +195,8 @@ impl LogView {
         Some((bytes, segments))
     }
 
-    /// Whether compaction has removed any record in `offsets`. Records lost to disk damage do not count. Only batch headers are read.
+    /// Whether compaction has removed any record in `offsets`. Records lost to disk damage do not
+    /// count. Only batch headers are read.
     ///
     /// # Errors
     /// A segment is damaged or cannot be read, or `offsets` starts outside the log.
@@ -206,7 +219,8 @@ impl LogView {
         Ok(next < offsets.end)
     }
 
-    /// Locates the batches in `offsets` without verifying them. Returns one file range for each segment.
+    /// Locates the batches in `offsets` without verifying them. Returns one file range for each
+    /// segment.
     fn locate_one_range_per_segment(
         &self,
         offsets: Range<Offset>,
@@ -226,7 +240,8 @@ impl LogView {
         starts.map(move |start| self.locate(start, limits))
     }
 
-    /// Returns a copy of this view whose log start offset is `start`, clamped to the range from the log start to the log end.
+    /// Returns a copy of this view whose log start offset is `start`, clamped to the range from the
+    /// log start to the log end.
     #[must_use]
     pub fn starting_at(&self, start: Offset) -> Self {
         Self {
@@ -235,7 +250,8 @@ impl LogView {
         }
     }
 
-    /// Returns the size and age of each segment that holds records at or above `from`. Batches below `from` do not count towards a size.
+    /// Returns the size and age of each segment that holds records at or above `from`. Batches
+    /// below `from` do not count towards a size.
     ///
     /// # Errors
     /// A segment cannot be read.
@@ -286,8 +302,9 @@ impl LogView {
         Ok(outlines)
     }
 
-    /// Returns handles to the files of the segments from the offset `from` on. While the caller holds the handles, this view can read
-    /// these segments even after they are deleted or compacted. The exception is a segment that is deleted while too many files are open.
+    /// Returns handles to the files of the segments from the offset `from` on. While the caller
+    /// holds the handles, this view can read these segments even after they are deleted or
+    /// compacted. The exception is a segment that is deleted while too many files are open.
     pub fn pin(&self, from: Offset) -> Vec<Arc<dyn File>> {
         let segments = self
             .segments

@@ -1,4 +1,5 @@
-//! Checks a range of a segment file for damage before the range is handed to a reader (invariant S9).
+//! Checks a range of a segment file for damage before the range is handed to a reader (invariant
+//! S9).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,25 +13,29 @@ use crate::segment::scan::ScanError;
 use crate::segment::trust::VerifiedRange;
 use crate::segment::visible::VisibleSegment;
 
-/// Limits the read buffer that verification asks for, so that the bytes stay in the CPU cache until they are checksummed.
+/// Limits the read buffer that verification asks for, so that the bytes stay in the CPU cache until
+/// they are checksummed.
 const VERIFY_CHUNK_BYTES: usize = 256 << 10;
 
 impl FileRange {
-    /// The bytes that must be intact. They include the first batch even if the range is empty, which means that this batch, according to
-    /// its header, reaches beyond the read's upper bound. If that header is corrupt and nobody notices, later reads return nothing too.
+    /// The bytes that must be intact. They include the first batch even if the range is empty,
+    /// which means that this batch, according to its header, reaches beyond the read's upper bound.
+    /// If that header is corrupt and nobody notices, later reads return nothing too.
     fn bytes_to_verify(&self) -> Range<u64> {
         self.position..self.position + self.len.max(1)
     }
 
-    /// Whether the first batch begins at or before `offset`. If it does not, a damaged header may have made the lookup skip a batch.
+    /// Whether the first batch begins at or before `offset`. If it does not, a damaged header may
+    /// have made the lookup skip a batch.
     fn begins_by(&self, offset: Offset) -> bool {
         self.base.is_some_and(|base| base <= offset)
     }
 }
 
 impl LogView {
-    /// Whether the records from `offset` on are in the active segment and are known to have been written in the last few seconds. Such
-    /// records are very likely in the page cache. Does no I/O.
+    /// Whether the records from `offset` on are in the active segment and are known to have been
+    /// written in the last few seconds. Such records are very likely in the page cache. Does no
+    /// I/O.
     pub fn is_lately_written(&self, offset: Offset) -> bool {
         let Some(segment) = self.active_segment().filter(|it| it.base() <= offset) else {
             return false;
@@ -43,7 +48,8 @@ impl LogView {
         })
     }
 
-    /// Whether `range`, the result of a lookup of `offset`, needs no verification, because its bytes were recently written or verified.
+    /// Whether `range`, the result of a lookup of `offset`, needs no verification, because its
+    /// bytes were recently written or verified.
     pub(super) fn is_range_trusted(
         &self,
         segment: VisibleSegment<'_>,
@@ -54,8 +60,8 @@ impl LogView {
             return true;
         }
         if range.is_empty() && range.has_more {
-            // The range is empty because the first batch exceeds the reader's size limit. A later read will fetch that batch, so there is
-            // nothing to verify yet.
+            // The range is empty because the first batch exceeds the reader's size limit. A later
+            // read will fetch that batch, so there is nothing to verify yet.
             return true;
         }
         let Some(now) = segment.segment.home().monotonic_now() else {
@@ -80,9 +86,11 @@ impl LogView {
                 .is_some_and(is_within)
     }
 
-    /// Verifies the `range` that [`LogView::locate`] has returned for `offset` on this view, unless its bytes are trusted.
+    /// Verifies the `range` that [`LogView::locate`] has returned for `offset` on this view, unless
+    /// its bytes are trusted.
     ///
-    /// Set `wants_copy` if the bytes would be read again, as for encryption. [`FileRange::in_memory`] then has them, if a buffer is free.
+    /// Set `wants_copy` if the bytes would be read again, as for encryption.
+    /// [`FileRange::in_memory`] then has them, if a buffer is free.
     ///
     /// # Errors
     /// The segment is damaged or cannot be read. A damaged segment is also marked for repair.
@@ -104,7 +112,8 @@ impl LogView {
         let bytes = range.bytes_to_verify();
         let verification_cache = &segment.segment.verification_cache;
         let mut from = match now.and_then(|now| verification_cache.recently_verified_range(now)) {
-            // Continuing the previous verification saves a sequential reader from repeating it if the index is sparse or missing.
+            // Continuing the previous verification saves a sequential reader from repeating it if
+            // the index is sparse or missing.
             Some(known) if known.bytes.end == bytes.start && known.offsets.end <= offset => {
                 BatchBoundary::After(known.bytes.end, known.offsets.end)
             }
@@ -115,8 +124,8 @@ impl LogView {
         if let (BatchBoundary::Indexed(_), Err(ScanError::Corrupt { position })) = (from, &outcome)
             && *position == from.position()
         {
-            // The index entry may be damaged instead of its batch (invariant S8). The batches before
-            // it tell which of the two is right.
+            // The index entry may be damaged instead of its batch (invariant S8). The batches
+            // before it tell which of the two is right.
             from = segment.boundary_before_position(from.position());
             outcome = self.verify_from(at, segment, from, bytes, wants_copy);
         }
@@ -170,7 +179,8 @@ impl LogView {
     }
 }
 
-/// Verifies the batches up to the end of `bytes`, and checks that one of them begins where `bytes` begins. Returns the boundary after them.
+/// Verifies the batches up to the end of `bytes`, and checks that one of them begins where `bytes`
+/// begins. Returns the boundary after them.
 fn verify_batches(
     reader: &mut VerifyingBatchReader<'_>,
     bytes: Range<u64>,

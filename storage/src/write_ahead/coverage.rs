@@ -1,4 +1,5 @@
-//! Tracks the segments that have entries in one file of the write-ahead log, and syncs them before that file is removed.
+//! Tracks the segments that have entries in one file of the write-ahead log, and syncs them before
+//! that file is removed.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -13,26 +14,28 @@ use crate::journal::LogKey;
 use crate::log::{LogShared, UnflushedBatches};
 use crate::segment::file::SegmentFile;
 
-/// The maximum number of segments that are synced in one background step. It is low because the step blocks the I/O thread, which delays
-/// flushes and therefore acknowledgements to producers.
+/// The maximum number of segments that are synced in one background step. It is low because the
+/// step blocks the I/O thread, which delays flushes and therefore acknowledgements to producers.
 const SEGMENTS_SYNCED_AT_ONCE_MAX: usize = 32;
 const BYTES_SYNCED_AT_ONCE_MAX: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct SegmentsCoveredByWalFile {
     pub(super) name: FileName,
-    /// For each log, the base offset of its first segment that has batches in this write-ahead file.
+    /// For each log, the base offset of its first segment that has batches in this write-ahead
+    /// file.
     first_base_offsets: BTreeMap<LogKey, Offset>,
     unsynced: BTreeMap<(LogKey, Offset), SegmentToSync>,
 }
 
-/// A segment that has batches in the write-ahead file, and must be synced before that file is removed.
+/// A segment that has batches in the write-ahead file, and must be synced before that file is
+/// removed.
 #[derive(Debug)]
 struct SegmentToSync {
     log: Weak<LogShared>,
     base: Offset,
-    /// The segment's `.log` file. It must be synced even if the segment has been removed from the log, because a crash may undo the
-    /// removal.
+    /// The segment's `.log` file. It must be synced even if the segment has been removed from the
+    /// log, because a crash may undo the removal.
     file: Arc<SegmentFile>,
 }
 
@@ -64,12 +67,14 @@ impl SegmentsCoveredByWalFile {
             .is_some_and(|first| *first <= last_base)
     }
 
-    /// Whether no segment is left to sync. Failed syncs count as done, so the caller must also check that the data directory is online.
+    /// Whether no segment is left to sync. Failed syncs count as done, so the caller must also
+    /// check that the data directory is online.
     pub(super) fn has_no_segments_left_to_sync(&self) -> bool {
         self.unsynced.is_empty()
     }
 
-    /// Syncs the next few segments that have entries in this write-ahead file. A failed sync takes the data directory offline.
+    /// Syncs the next few segments that have entries in this write-ahead file. A failed sync takes
+    /// the data directory offline.
     pub(super) fn sync_next_segments(&mut self, directory: &Directory) {
         let step = self.take_segments_to_sync();
         let attempt = |call: &dyn Fn() -> Result<(), Fault>| {

@@ -1,6 +1,7 @@
 //! Creates, writes and removes one `.wal` file of the write-ahead log.
 //!
-//! Each `.wal` file has an empty `.live` file next to it. If only the `.live` file is found, the `.wal` file has been lost.
+//! Each `.wal` file has an empty `.live` file next to it. If only the `.live` file is found, the
+//! `.wal` file has been lost.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,12 +14,13 @@ use crate::journal::LogKey;
 use crate::log::UnflushedBatches;
 use crate::log::files::ignore_missing;
 
-/// A small write that extends the file is padded with zeros, to a length of the file's maximum size divided by this number.
-/// Later writes then overwrite the zeros instead of extending the file. This makes their syncs cheaper, because updating the file size
-/// and allocating blocks takes several disk operations.
+/// A small write that extends the file is padded with zeros, to a length of the file's maximum size
+/// divided by this number. Later writes then overwrite the zeros instead of extending the file.
+/// This makes their syncs cheaper, because updating the file size and allocating blocks takes
+/// several disk operations.
 const PADDED_WRITES_PER_FILE: u64 = 128;
-/// Defines which writes to the write-ahead file are small enough to be padded with zeros: those that take up at most an eighth of the
-/// padded length.
+/// Defines which writes to the write-ahead file are small enough to be padded with zeros: those
+/// that take up at most an eighth of the padded length.
 const PADDED_TO_UNPADDED_SIZE_RATIO_MIN: u64 = 8;
 
 #[derive(Debug)]
@@ -27,7 +29,8 @@ pub(super) struct Writer {
     file: Arc<dyn File>,
     size_max: u64,
     size: u64,
-    /// The byte position after the last entry. An end mark is stored at this position, and the next write overwrites the mark.
+    /// The byte position after the last entry. An end mark is stored at this position, and the next
+    /// write overwrites the mark.
     end: u64,
     /// The encoded entries that the next call of `persist_queued_entries` will write.
     pending: Vec<u8>,
@@ -36,7 +39,8 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Creates and syncs a write-ahead file without entries, and its `.live` marker. After an error, the caller must [`remove`] both.
+    /// Creates and syncs a write-ahead file without entries, and its `.live` marker. After an
+    /// error, the caller must [`remove`] both.
     pub(super) fn create(
         fs: &dyn Fs,
         dir: &Path,
@@ -63,13 +67,14 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Whether the file is at least seven eighths full, so that the next write-ahead file should be created. The last eighth holds the
-    /// entries that arrive in the meantime.
+    /// Whether the file is at least seven eighths full, so that the next write-ahead file should be
+    /// created. The last eighth holds the entries that arrive in the meantime.
     pub(super) fn is_nearly_full(&self) -> bool {
         self.end >= self.size_max / 8 * 7
     }
 
-    /// Copies a log's unflushed batches into an entry for the next write. Returns false if they do not fit, or cannot be read intact.
+    /// Copies a log's unflushed batches into an entry for the next write. Returns false if they do
+    /// not fit, or cannot be read intact.
     pub(super) fn try_queue_entry(&mut self, key: LogKey, unflushed: &UnflushedBatches) -> bool {
         let len = unflushed.bytes.len();
         let needed = self.pending.len() + ENTRY_HEADER_BYTES + len + END_MARK_BYTES;
@@ -79,8 +84,9 @@ impl Writer {
         let position = unflushed.bytes.start;
         self.batches.resize(len, 0);
         let read = read_exact_at(&*unflushed.file, &mut self.batches, position.into());
-        // Check the CRCs, because the kernel may return stale bytes after a failed write-back. Returning false makes the log sync its own
-        // segment, and that sync reports the write-back error.
+        // Check the CRCs, because the kernel may return stale bytes after a failed write-back.
+        // Returning false makes the log sync its own segment, and that sync reports the write-back
+        // error.
         if read.is_err() || !are_batches_intact(&self.batches) {
             return false;
         }
@@ -132,7 +138,8 @@ fn are_batches_intact(batches: &[u8]) -> bool {
     Batches::new(batches).all(|batch| batch.is_ok_and(|batch| batch.is_crc_valid()))
 }
 
-/// Durably removes a write-ahead file and its `.live` marker. The marker goes first, because a marker without its file means damage.
+/// Durably removes a write-ahead file and its `.live` marker. The marker goes first, because a
+/// marker without its file means damage.
 pub(super) fn remove(fs: &dyn Fs, dir: &Path, name: FileName) -> Result<(), Fault> {
     for name in [name.live_marker_file_name(), name.wal_file_name()] {
         ignore_missing(fs.remove(&dir.join(name))).map_err(Fault::from_io_error)?;

@@ -1,6 +1,7 @@
 //! The naming scheme and the binary format of write-ahead files (docs/formats/write-ahead-log.md).
 //!
-//! Decoding does not panic on any input. It skips a damaged entry, and continues at the next intact entry.
+//! Decoding does not panic on any input. It skips a damaged entry, and continues at the next intact
+//! entry.
 
 use uuid::Uuid;
 
@@ -14,32 +15,35 @@ const FORMAT: FileFormat = FileFormat {
     version: 1,
 };
 pub(crate) const FILE_BYTES_MAX: u64 = 32 << 20;
-/// The size of the end mark that follows a write-ahead file's last entry. The mark consists of the file's random tag, a checksum and a
-/// length. Every entry also starts with these three fields.
+/// The size of the end mark that follows a write-ahead file's last entry. The mark consists of the
+/// file's random tag, a checksum and a length. Every entry also starts with these three fields.
 pub(super) const END_MARK_BYTES: usize = 16;
 /// The size of an entry's header, which precedes the entry's batches.
 pub(super) const ENTRY_HEADER_BYTES: usize = 64;
 
 const NAME_PREFIX: &str = "write-ahead-";
 
-/// The name, without extension, of a write-ahead file (`.wal`) and of its empty marker file (`.live`). The marker lets recovery detect
-/// that the `.wal` file is missing.
+/// The name, without extension, of a write-ahead file (`.wal`) and of its empty marker file
+/// (`.live`). The marker lets recovery detect that the `.wal` file is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct FileName {
     number: u64,
-    /// A random value that starts each entry of the file. Clients cannot guess it, so they cannot forge an entry inside a record.
+    /// A random value that starts each entry of the file. Clients cannot guess it, so they cannot
+    /// forge an entry inside a record.
     tag: u64,
 }
 
 impl FileName {
     pub(super) fn new(number: u64, random: Uuid) -> Self {
-        // XOR the halves to get 64 random bits. Each half of a random UUID has a few fixed bits, but at different positions.
+        // XOR the halves to get 64 random bits. Each half of a random UUID has a few fixed bits,
+        // but at different positions.
         let (high, low) = random.as_u64_pair();
         let tag = high ^ low;
         Self { number, tag }
     }
 
-    /// Parses the name of a `.wal` file or of its `.live` marker. Returns `None` for any other name.
+    /// Parses the name of a `.wal` file or of its `.live` marker. Returns `None` for any other
+    /// name.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (stem, _) = text.strip_prefix(NAME_PREFIX)?.split_once('.')?;
         let (number, tag) = stem.split_once('-')?;
@@ -64,7 +68,8 @@ impl FileName {
     }
 }
 
-/// An entry of a write-ahead file: a copy of consecutive batches, with the log, segment and byte position at which they were appended.
+/// An entry of a write-ahead file: a copy of consecutive batches, with the log, segment and byte
+/// position at which they were appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry<'a> {
     pub(super) key: LogKey,
@@ -138,8 +143,9 @@ fn encode_frame(name: FileName, body: &[&[u8]], out: &mut Vec<u8>) {
     out[crc_at..checked_from].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// Decodes the frame at the start of `bytes`, and returns its body. A frame is either an entry or the end mark, which follows the last
-/// entry and has an empty body. Returns `None` if the frame does not start with `name.tag`, or if its length or checksum is wrong.
+/// Decodes the frame at the start of `bytes`, and returns its body. A frame is either an entry or
+/// the end mark, which follows the last entry and has an empty body. Returns `None` if the frame
+/// does not start with `name.tag`, or if its length or checksum is wrong.
 fn decode_frame(name: FileName, bytes: &[u8]) -> Option<&[u8]> {
     let mut cursor = Cursor::new(bytes.strip_prefix(&name.tag.to_be_bytes())?);
     let crc = cursor.u32()?;
@@ -158,7 +164,8 @@ pub(super) struct DecodedFile<'a> {
     pub(super) is_intact: bool,
 }
 
-/// Decodes the intact entries of a write-ahead file, and skips damaged bytes. Fails only if the file has a newer format version.
+/// Decodes the intact entries of a write-ahead file, and skips damaged bytes. Fails only if the
+/// file has a newer format version.
 pub(super) fn decode_file(name: FileName, bytes: &[u8]) -> Result<DecodedFile<'_>, DecodeError> {
     let mut is_intact = match FORMAT.decode_header(bytes) {
         Ok(_) => true,
@@ -168,8 +175,8 @@ pub(super) fn decode_file(name: FileName, bytes: &[u8]) -> Result<DecodedFile<'_
     let mut entries = Vec::new();
     let mut has_ended = false;
     let mut at = HEADER_BYTES;
-    // Keep decoding after an end mark (an empty frame). Each write overwrites the previous end mark, so if the disk loses a write, an old
-    // end mark remains in the middle of the file.
+    // Keep decoding after an end mark (an empty frame). Each write overwrites the previous end
+    // mark, so if the disk loses a write, an old end mark remains in the middle of the file.
     while let Some(rest) = bytes.get(at..).filter(|rest| !rest.is_empty()) {
         let Some(body) = decode_frame(name, rest) else {
             is_intact &= has_ended;

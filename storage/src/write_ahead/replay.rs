@@ -1,10 +1,12 @@
-//! Replays the write-ahead log after a crash, by writing its entries back into the segment files of their partitions.
+//! Replays the write-ahead log after a crash, by writing its entries back into the segment files of
+//! their partitions.
 //!
-//! A replay writes each batch to the position at which it was first appended, so repeating a replay is harmless. Afterwards, normal log
-//! recovery scans each log to find its end.
+//! A replay writes each batch to the position at which it was first appended, so repeating a replay
+//! is harmless. Afterwards, normal log recovery scans each log to find its end.
 //!
-//! Even the entries below a log's recovery point are replayed, although they should already be on disk. The recovery point is stored in
-//! the partition journal, and if that journal was damaged, the point is only an estimate.
+//! Even the entries below a log's recovery point are replayed, although they should already be on
+//! disk. The recovery point is stored in the partition journal, and if that journal was damaged,
+//! the point is only an estimate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,23 +27,26 @@ use crate::segment::FileKind;
 /// The state of each log, as recorded in the data directory's partition journal.
 pub(crate) type LogStates = BTreeMap<LogKey, LogState>;
 
-/// The write-ahead files that were found in a data directory. Nothing may append to them while this value is in use.
+/// The write-ahead files that were found in a data directory. Nothing may append to them while this
+/// value is in use.
 #[derive(Debug)]
 pub(crate) struct WriteAheadFiles<'a> {
     fs: &'a dyn Fs,
     dir: &'a Path,
     names: BTreeSet<FileName>,
-    /// The write-ahead files that have a `.live` marker. A file without a marker was being created or removed, so no acknowledged record
-    /// depends on that file.
+    /// The write-ahead files that have a `.live` marker. A file without a marker was being created
+    /// or removed, so no acknowledged record depends on that file.
     with_live_marker: BTreeSet<FileName>,
 }
 
-/// The entries of one write-ahead file that belong to one segment, sorted by their byte position in the segment.
+/// The entries of one write-ahead file that belong to one segment, sorted by their byte position in
+/// the segment.
 struct SegmentEntries<'a> {
     segment: PathBuf,
     log_dir: PathBuf,
     base: Offset,
-    /// Whether the partition journal records this segment as the log's active segment, with a size above zero.
+    /// Whether the partition journal records this segment as the log's active segment, with a size
+    /// above zero.
     is_active: bool,
     entries: &'a [Entry<'a>],
 }
@@ -51,11 +56,13 @@ struct SegmentEntries<'a> {
 pub(crate) struct ReplayDryRunResult {
     /// Whether replaying the write-ahead log would change any segment.
     pub(crate) needs_replay: bool,
-    /// The paths of the write-ahead files that are damaged or missing, although their `.live` marker file shows that they were in use.
+    /// The paths of the write-ahead files that are damaged or missing, although their `.live`
+    /// marker file shows that they were in use.
     pub(crate) damaged: Vec<PathBuf>,
 }
 
-/// Replays and removes the write-ahead log at startup. `listing` is the list of files in the data directory.
+/// Replays and removes the write-ahead log at startup. `listing` is the list of files in the data
+/// directory.
 pub(crate) fn replay_and_remove_files(
     directory: &Directory,
     listing: &[DirEntry],
@@ -92,8 +99,9 @@ pub(crate) fn replay_and_remove_files(
     finish().map_err(|fault| error_mapper_for_path(&directory.path)(into_io_error(fault)))
 }
 
-/// Marks every log that was not closed cleanly as *in doubt*: the log may lack its last records. Any of these logs may have had entries in
-/// the unreadable part of the `damaged` write-ahead files.
+/// Marks every log that was not closed cleanly as *in doubt*: the log may lack its last records.
+/// Any of these logs may have had entries in the unreadable part of the `damaged` write-ahead
+/// files.
 fn mark_dirty_logs_in_doubt(directory: &Directory, damaged: &[PathBuf]) -> Result<(), Fault> {
     let mut dirty = directory.journal.logs();
     dirty.retain(|(_, state)| state.is_dirty);
@@ -107,16 +115,18 @@ fn mark_dirty_logs_in_doubt(directory: &Directory, damaged: &[PathBuf]) -> Resul
         .mark_in_doubt(dirty.iter().map(|(key, _)| *key))
 }
 
-/// Whether `entry` belongs to the log's active segment according to `state`, and that segment is not empty. An empty active segment is
-/// excluded because a truncation may have emptied it, and so removed the entry's records on purpose.
+/// Whether `entry` belongs to the log's active segment according to `state`, and that segment is
+/// not empty. An empty active segment is excluded because a truncation may have emptied it, and so
+/// removed the entry's records on purpose.
 fn is_in_nonempty_active_segment(state: &LogState, entry: &Entry<'_>) -> bool {
     state.active_base == entry.base && state.active_size > 0
 }
 
 /// Returns the log's state after `entry` is replayed.
 ///
-/// If the entry belongs to the log's active segment, and that segment is not empty, raises the recovery point to at least the entry's
-/// end offset. Log recovery then treats missing records below that offset as damage (invariant S10).
+/// If the entry belongs to the log's active segment, and that segment is not empty, raises the
+/// recovery point to at least the entry's end offset. Log recovery then treats missing records
+/// below that offset as damage (invariant S10).
 fn state_after_replay(state: &LogState, entry: &Entry<'_>) -> LogState {
     let dirty = LogState {
         is_dirty: true,
@@ -151,7 +161,8 @@ impl<'a> WriteAheadFiles<'a> {
         }
     }
 
-    /// Checks whether the segments already contain the bytes of the write-ahead entries. Modifies no file.
+    /// Checks whether the segments already contain the bytes of the write-ahead entries. Modifies
+    /// no file.
     pub(crate) fn compare_with_segments(
         &self,
         states: &LogStates,
@@ -171,8 +182,8 @@ impl<'a> WriteAheadFiles<'a> {
         })
     }
 
-    /// Writes the write-ahead entries into their segments. The partition journal and the write-ahead files stay unchanged until the data
-    /// directory is next opened.
+    /// Writes the write-ahead entries into their segments. The partition journal and the
+    /// write-ahead files stay unchanged until the data directory is next opened.
     pub(crate) fn copy_to_segments(&self, states: &LogStates) -> Result<(), JournalError> {
         self.for_each_file(states, &mut |patches| {
             self.persist_entries(patches, Parallelism::OnDemand)
@@ -180,8 +191,9 @@ impl<'a> WriteAheadFiles<'a> {
         Ok(())
     }
 
-    /// Reads the write-ahead files one at a time, and calls `each` with that file's entries, grouped by segment. Returns the paths of the
-    /// files that have a `.live` marker but are damaged or missing.
+    /// Reads the write-ahead files one at a time, and calls `each` with that file's entries,
+    /// grouped by segment. Returns the paths of the files that have a `.live` marker but are
+    /// damaged or missing.
     fn for_each_file(
         &self,
         states: &LogStates,
@@ -203,7 +215,8 @@ impl<'a> WriteAheadFiles<'a> {
         Ok(damaged)
     }
 
-    /// Reads a whole write-ahead file. Returns no bytes for a missing file, which `format::decode_file` then reports as not intact.
+    /// Reads a whole write-ahead file. Returns no bytes for a missing file, which
+    /// `format::decode_file` then reports as not intact.
     fn read_file_or_empty(&self, path: &Path) -> io::Result<Vec<u8>> {
         let Some(file) = open_if_exists(self.fs, path, OpenMode::Read)? else {
             return Ok(Vec::new());
@@ -253,8 +266,9 @@ impl<'a> WriteAheadFiles<'a> {
 }
 
 impl SegmentEntries<'_> {
-    /// Writes the write-ahead entries to the segment file, and syncs the file. This is necessary even if the segment seems to contain them
-    /// already, because after a failed sync its bytes may exist only in the page cache.
+    /// Writes the write-ahead entries to the segment file, and syncs the file. This is necessary
+    /// even if the segment seems to contain them already, because after a failed sync its bytes may
+    /// exist only in the page cache.
     fn persist_entries(&self, fs: &dyn Fs) -> Result<(), Fault> {
         let found =
             open_if_exists(fs, &self.segment, OpenMode::Existing).map_err(Fault::from_io_error)?;
@@ -272,10 +286,11 @@ impl SegmentEntries<'_> {
         file.sync().map_err(Fault::Sync)
     }
 
-    /// Decides why this segment's file is missing. Returns `true` if it was lost, and `false` if retention may have deleted it.
+    /// Decides why this segment's file is missing. Returns `true` if it was lost, and `false` if
+    /// retention may have deleted it.
     ///
-    /// Retention does not delete the active segment, so a missing active segment was lost. Because `is_active` may be out of date, this
-    /// also checks that no later segment exists.
+    /// Retention does not delete the active segment, so a missing active segment was lost. Because
+    /// `is_active` may be out of date, this also checks that no later segment exists.
     fn is_segment_lost(&self, fs: &dyn Fs) -> io::Result<bool> {
         let listing = match fs.list(&self.log_dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -288,7 +303,8 @@ impl SegmentEntries<'_> {
         Ok(self.is_active && !has_later)
     }
 
-    /// Creates an empty file in place of a lost segment file. Log recovery later reports any offsets that the replay did not restore.
+    /// Creates an empty file in place of a lost segment file. Log recovery later reports any
+    /// offsets that the replay did not restore.
     fn recreate_segment_file(&self, fs: &dyn Fs) -> Result<Arc<dyn File>, Fault> {
         fs.create_dir(&self.log_dir).map_err(Fault::from_io_error)?;
         let created = fs.open(&self.segment, OpenMode::Create);
@@ -314,8 +330,9 @@ impl SegmentEntries<'_> {
     }
 }
 
-/// Converts a `Fault` to an I/O error. A failed sync always gets `ErrorKind::Other`, even if the disk is full. With `StorageFull`,
-/// the caller would retry, and a failed sync must never be retried (invariant S7).
+/// Converts a `Fault` to an I/O error. A failed sync always gets `ErrorKind::Other`, even if the
+/// disk is full. With `StorageFull`, the caller would retry, and a failed sync must never be
+/// retried (invariant S7).
 fn into_io_error(fault: Fault) -> io::Error {
     match fault {
         Fault::Sync(source) => io::Error::other(source),
@@ -336,7 +353,8 @@ mod tests {
     use crate::directory::is_disk_full_error;
     use crate::ids::LogId;
 
-    /// Invariant S7: a failed sync is never retried, so a sync that fails for lack of space must not be classified as a full disk.
+    /// Invariant S7: a failed sync is never retried, so a sync that fails for lack of space must
+    /// not be classified as a full disk.
     #[test]
     fn s7_a_sync_failure_is_not_classified_as_a_retriable_full_disk() {
         let no_space = || io::ErrorKind::StorageFull.into();

@@ -1,6 +1,8 @@
-//! Creates new write-ahead files and removes old write-ahead files. The work runs on the I/O thread, in short steps.
+//! Creates new write-ahead files and removes old write-ahead files. The work runs on the I/O
+//! thread, in short steps.
 //!
-//! The current file is replaced only after all older files have been removed, so at most two write-ahead files exist.
+//! The current file is replaced only after all older files have been removed, so at most two
+//! write-ahead files exist.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,10 +16,11 @@ use super::format::FileName;
 use super::{CurrentAndOldFiles, CurrentFile};
 use crate::directory::{Directory, Fault, TRANSIENT_ERROR_RETRY_DELAY};
 
-/// A write-ahead file is due for replacement this long after its first entry, so that copies of deleted records do not linger in the file.
+/// A write-ahead file is due for replacement this long after its first entry, so that copies of
+/// deleted records do not linger in the file.
 pub(super) const FILE_AGE_MAX: Duration = Duration::from_mins(1);
-/// A write-ahead file is not created if the disk's free space is less than the file's maximum size multiplied by this ratio. On a
-/// nearly full disk, the remaining space is thus left for segments.
+/// A write-ahead file is not created if the disk's free space is less than the file's maximum size
+/// multiplied by this ratio. On a nearly full disk, the remaining space is thus left for segments.
 const FREE_SPACE_TO_FILE_SIZE_RATIO_MIN: u64 = 4;
 
 #[derive(Clone, Copy, Debug)]
@@ -25,12 +28,13 @@ const FREE_SPACE_TO_FILE_SIZE_RATIO_MIN: u64 = 4;
 struct FileMaintenanceInputs {
     is_allowed: bool,
     is_disk_full: bool,
-    /// Whether the partition journal says that write-ahead files may exist. It says so by using a higher format version.
+    /// Whether the partition journal says that write-ahead files may exist. It says so by using a
+    /// higher format version.
     is_announced: bool,
     has_current: bool,
     has_old: bool,
-    /// Whether a new write-ahead file is needed: a flush found the current file missing or nearly full, or the file has reached its
-    /// maximum age.
+    /// Whether a new write-ahead file is needed: a flush found the current file missing or nearly
+    /// full, or the file has reached its maximum age.
     is_new_file_due: bool,
 }
 
@@ -71,7 +75,8 @@ impl FileMaintenanceInputs {
     }
 }
 
-/// Makes the I/O thread check whether a write-ahead file must be created, closed or removed. Any thread may call this.
+/// Makes the I/O thread check whether a write-ahead file must be created, closed or removed. Any
+/// thread may call this.
 pub(crate) fn queue_file_maintenance(directory: &Directory) {
     if try_mark_maintenance_queued(directory) {
         directory
@@ -80,8 +85,8 @@ pub(crate) fn queue_file_maintenance(directory: &Directory) {
     }
 }
 
-/// Marks the job [`run_file_maintenance`] as queued. Returns true if the caller must now queue the job, and false if the job was already
-/// queued.
+/// Marks the job [`run_file_maintenance`] as queued. Returns true if the caller must now queue the
+/// job, and false if the job was already queued.
 fn try_mark_maintenance_queued(directory: &Directory) -> bool {
     let is_posted = &directory.write_ahead.is_upkeep_posted;
     !is_posted.swap(true, Ordering::AcqRel)
@@ -89,16 +94,18 @@ fn try_mark_maintenance_queued(directory: &Directory) -> bool {
 
 fn run_file_maintenance(directory: &Arc<Directory>) {
     let write_ahead = &directory.write_ahead;
-    // A thread that finds the flag set queues no new job, and relies on this job to see its changes. Clearing the flag therefore needs
-    // `Acquire` ordering, which `swap` can have but `store` cannot.
+    // A thread that finds the flag set queues no new job, and relies on this job to see its
+    // changes. Clearing the flag therefore needs `Acquire` ordering, which `swap` can have but
+    // `store` cannot.
     write_ahead.is_upkeep_posted.swap(false, Ordering::AcqRel);
     if !directory.is_offline() {
         run_next_maintenance_step(directory, &mut write_ahead.files.lock());
     }
 }
 
-/// Runs the next maintenance step that the write-ahead log needs, such as creating or removing a file. After a successful step, queues a
-/// job for the following step. After a temporary error, schedules a retry.
+/// Runs the next maintenance step that the write-ahead log needs, such as creating or removing a
+/// file. After a successful step, queues a job for the following step. After a temporary error,
+/// schedules a retry.
 pub(super) fn run_next_maintenance_step(directory: &Directory, files: &mut CurrentAndOldFiles) {
     let Some(step) = FileMaintenanceInputs::collect_from(directory, files).next_step() else {
         return;
@@ -120,8 +127,9 @@ pub(super) fn run_next_maintenance_step(directory: &Directory, files: &mut Curre
     if fault.is_transient() && try_mark_maintenance_queued(directory) {
         directory.run_after(TRANSIENT_ERROR_RETRY_DELAY, run_file_maintenance);
     }
-    // Flushes also work without a write-ahead log. So if there is no space or descriptor for a new write-ahead file, only log a warning.
-    // Passing the fault to `directory.handle_fault` could make the directory refuse appends.
+    // Flushes also work without a write-ahead log. So if there is no space or descriptor for a new
+    // write-ahead file, only log a warning. Passing the fault to `directory.handle_fault` could
+    // make the directory refuse appends.
     let is_tolerable = fault.is_transient() && step == FileMaintenanceStep::ReplaceCurrent;
     if !is_tolerable {
         directory.handle_fault(fault);

@@ -1,4 +1,5 @@
-//! Tests that rolling or deleting a segment does not get more expensive as a log accumulates segments and producers.
+//! Tests that rolling or deleting a segment does not get more expensive as a log accumulates
+//! segments and producers.
 
 use std::io;
 use std::path::Path;
@@ -92,16 +93,17 @@ pub fn append_segments(bench: &Bench, log: &mut PartitionLog, count: u32) {
     }
 }
 
-/// Whether the log's `checksums` file has the format used before feature level 21. In that format, the last line is the CRC of all the
-/// preceding lines.
+/// Whether the log's `checksums` file has the format used before feature level 21. In that format,
+/// the last line is the CRC of all the preceding lines.
 fn has_old_checksum_format(disk: &SimDisk) -> bool {
     let bytes = disk.read(&file("checksums")).unwrap();
     let (body, own) = bytes.split_at(bytes.len() - 9);
     own == format!("{:08x}\n", crc32fast::hash(body)).as_bytes()
 }
 
-/// From feature level 21 on (`has_cheap_rolls`), a segment roll only appends to the log's `checksums` file, once that file has grown large.
-/// At lower levels, every roll rewrites the whole file.
+/// From feature level 21 on (`has_cheap_rolls`), a segment roll only appends to the log's
+/// `checksums` file, once that file has grown large. At lower levels, every roll rewrites the whole
+/// file.
 #[test]
 fn from_feature_level_21_on_a_roll_appends_to_the_checksum_file() {
     for has_cheap_rolls in [true, false] {
@@ -155,7 +157,8 @@ fn appended_checksums_survive_a_power_failure_at_any_step() {
         bench.close(log);
         assert!(has_old_checksum_format(&disk), "{changes}");
         let text = String::from_utf8(disk.read(&file("checksums")).unwrap()).unwrap();
-        // Skip segment 42, the last segment that was rolled before the power failure. The checksums of its indexes may be missing.
+        // Skip segment 42, the last segment that was rolled before the power failure. The checksums
+        // of its indexes may be missing.
         let unfinished = format!("{:020}", 42);
         let is_guarded = |name: &&String| name.ends_with("index") && !name.starts_with(&unfinished);
         for name in bench.files().iter().filter(is_guarded) {
@@ -189,8 +192,9 @@ fn reopen_copy_as_if_killed(disk: &SimDisk) -> PartitionLog {
     start_with_log(&killed).1
 }
 
-/// From feature level 21 on (`has_cheap_rolls`), a segment roll may skip the producer snapshot. At lower levels, every roll writes a
-/// snapshot, so the snapshots of many producers can be larger than the log.
+/// From feature level 21 on (`has_cheap_rolls`), a segment roll may skip the producer snapshot. At
+/// lower levels, every roll writes a snapshot, so the snapshots of many producers can be larger
+/// than the log.
 #[test]
 fn producer_snapshots_use_less_disk_space_than_the_log() {
     for has_cheap_rolls in [true, false] {
@@ -236,8 +240,8 @@ fn producer_state_from_deleted_segments_survives_a_kill_and_a_truncation() {
     }
 }
 
-/// Regression: deleting all records rolls the log, and that roll skipped its producer snapshot. All earlier snapshots were below the new
-/// log start offset, so a restart lost the producer state.
+/// Regression: deleting all records rolls the log, and that roll skipped its producer snapshot. All
+/// earlier snapshots were below the new log start offset, so a restart lost the producer state.
 #[test]
 fn producer_state_survives_a_kill_after_all_records_were_deleted() {
     let disk = SimDisk::new();

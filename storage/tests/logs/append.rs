@@ -40,7 +40,8 @@ fn appended_records_are_read_back_across_segments() {
     assert_eq!(log.log_start(), Offset::ZERO);
 }
 
-/// Invariant S5: later changes to the log do not affect the bytes of a `FileRange` that a reader holds.
+/// Invariant S5: later changes to the log do not affect the bytes of a `FileRange` that a reader
+/// holds.
 #[test]
 fn file_ranges_keep_their_bytes_after_truncation_and_retention() {
     let bench = start_log_dir_on_empty_disk();
@@ -254,8 +255,8 @@ fn a_segment_rolls_by_size_and_age() {
     );
 }
 
-/// KAFKA-6264: an index stores each offset in 31 bits, relative to the segment's base offset. An offset gap in a compacted log can exceed
-/// that range.
+/// KAFKA-6264: an index stores each offset in 31 bits, relative to the segment's base offset. An
+/// offset gap in a compacted log can exceed that range.
 #[test]
 fn a_batch_whose_relative_offset_exceeds_31_bits_rolls_the_segment() {
     let bench = start_log_dir_on_empty_disk();
@@ -267,7 +268,8 @@ fn a_batch_whose_relative_offset_exceeds_31_bits_rolls_the_segment() {
     assert_eq!(log.view().active_base(), offset(2));
     assert_eq!(log.log_end(), far.next());
     assert_eq!(contents(&log).len(), 3);
-    // This offset gap is about three times 2^31. A node that mirrors a Kafka cluster can receive such a gap.
+    // This offset gap is about three times 2^31. A node that mirrors a Kafka cluster can receive
+    // such a gap.
     let farther = Offset::from_wire(9_000_000_000).unwrap();
     log.append_as_follower(
         &replicated_batch(farther, epoch(2), &["farther"]),
@@ -278,8 +280,9 @@ fn a_batch_whose_relative_offset_exceeds_31_bits_rolls_the_segment() {
     assert_eq!(contents(&log).len(), 4);
 }
 
-/// Regression: if the index size limit was too small for one entry, even an empty segment counted as full. The follower then rolled
-/// segments forever while holding a lock, which stalled all replication to that broker.
+/// Regression: if the index size limit was too small for one entry, even an empty segment counted
+/// as full. The follower then rolled segments forever while holding a lock, which stalled all
+/// replication to that broker.
 #[test]
 fn a_follower_appends_even_if_the_index_size_limit_is_below_one_entry() {
     let bench = start_log_dir_on_empty_disk();
@@ -301,8 +304,9 @@ fn a_follower_appends_even_if_the_index_size_limit_is_below_one_entry() {
     assert_eq!(contents(&log).len(), 5);
 }
 
-/// A read may stop early, at a segment boundary or at its size limit, and must then report that more data follows. Otherwise a fetch that
-/// has not reached `fetch.min.bytes` would wait for records that already exist.
+/// A read may stop early, at a segment boundary or at its size limit, and must then report that
+/// more data follows. Otherwise a fetch that has not reached `fetch.min.bytes` would wait for
+/// records that already exist.
 #[test]
 fn a_read_reports_whether_more_data_follows() {
     let bench = start_log_dir_on_empty_disk();
@@ -407,8 +411,8 @@ fn the_timestamp_of_an_offset_is_exact_at_the_ends_of_a_batch_and_interpolated_w
     );
 }
 
-/// Regression: a producer that saturated the disk left the I/O thread no time to delete segments. The log grew to four times its retention
-/// limit, and then appends were refused.
+/// Regression: a producer that saturated the disk left the I/O thread no time to delete segments.
+/// The log grew to four times its retention limit, and then appends were refused.
 #[test]
 fn appends_are_throttled_while_the_io_thread_has_a_backlog() {
     let bench = start_log_dir_on_empty_disk();
@@ -469,7 +473,8 @@ fn a_follower_copies_the_leaders_records_and_epochs() {
             .read(follower.log_end(), read_limits(700))
             .unwrap();
         let mut bytes = range.read_to_vec().unwrap();
-        // Add a batch without its last byte, because a fetch response may end with an incomplete batch.
+        // Add a batch without its last byte, because a fetch response may end with an incomplete
+        // batch.
         let next = leader
             .view()
             .read(offset(0), read_limits(1))
@@ -492,8 +497,8 @@ fn a_follower_copies_the_leaders_records_and_epochs() {
     }
 }
 
-/// Invariants S2, S3 and S4: a follower rejects a batch with overlapping offsets, an older leader epoch or a wrong CRC. The valid batches
-/// before the rejected batch stay in the log.
+/// Invariants S2, S3 and S4: a follower rejects a batch with overlapping offsets, an older leader
+/// epoch or a wrong CRC. The valid batches before the rejected batch stay in the log.
 #[test]
 fn a_follower_rejects_a_bad_offset_epoch_or_crc() {
     let bench = start_log_dir_on_empty_disk();
@@ -557,8 +562,9 @@ fn records_below_the_log_start_offset_stay_hidden_after_reopening() {
     assert_eq!(contents(&log).first().unwrap().0, 7);
 }
 
-/// KAFKA-10706: a leader epoch in which nothing was written starts at the log end offset. A truncation to the log end offset must remove
-/// such an epoch. Otherwise the follower would keep fetching with an epoch that the leader reports as diverging.
+/// KAFKA-10706: a leader epoch in which nothing was written starts at the log end offset. A
+/// truncation to the log end offset must remove such an epoch. Otherwise the follower would keep
+/// fetching with an epoch that the leader reports as diverging.
 #[test]
 fn a_truncation_to_the_log_end_removes_epochs_without_records() {
     let bench = start_log_dir_on_empty_disk();
@@ -605,8 +611,8 @@ fn a_leader_epoch_without_records_survives_a_clean_close() {
     assert_eq!(log.view().last_epoch(), Some(epoch(3)));
 }
 
-/// Regression: after a restart, a tiered partition with no records left on its local disk did not recognise a producer's retry, and stored
-/// the batch twice.
+/// Regression: after a restart, a tiered partition with no records left on its local disk did not
+/// recognise a producer's retry, and stored the batch twice.
 #[test]
 fn a_retry_is_recognised_after_reopening_a_log_without_local_records() {
     let bench = start_log_dir_on_empty_disk();

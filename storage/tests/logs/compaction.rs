@@ -1,4 +1,5 @@
-//! Tests of the cleaner: which records it keeps, what concurrent readers see, and how it survives a crash.
+//! Tests of the cleaner: which records it keeps, what concurrent readers see, and how it survives a
+//! crash.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -83,7 +84,8 @@ fn the_latest_record_of_each_key_stays_at_its_offset() {
                 >= at
         );
     }
-    // A second cleaning round is due only after new appends. That round merges the segments that the first round has shrunk.
+    // A second cleaning round is due only after new appends. That round merges the segments that
+    // the first round has shrunk.
     assert!(
         !find_compacted_log(&bench, key(0))
             .is_due(&find_compacted_log(&bench, key(0)).dirtiness().unwrap())
@@ -111,7 +113,8 @@ fn a_record_without_a_key_is_removed() {
     assert_eq!(offsets_of_key(&read_records(&log), "a"), [4]);
 }
 
-/// Regression (invariant N2): the cleaner never removed a tombstone while this node's clock was behind the clocks of most other nodes.
+/// Regression (invariant N2): the cleaner never removed a tombstone while this node's clock was
+/// behind the clocks of most other nodes.
 #[test]
 fn a_clock_that_is_behind_only_delays_the_removal_of_a_tombstone() {
     let (_disk, bench, mut log) = open(&config());
@@ -127,8 +130,8 @@ fn a_clock_that_is_behind_only_delays_the_removal_of_a_tombstone() {
     }
 }
 
-/// KIP-534: the first cleaning round that sees a tombstone writes a time, the delete horizon, into the tombstone's batch. A round that runs
-/// after the delete horizon removes the tombstone.
+/// KIP-534: the first cleaning round that sees a tombstone writes a time, the delete horizon, into
+/// the tombstone's batch. A round that runs after the delete horizon removes the tombstone.
 #[test]
 fn a_tombstone_is_kept_until_its_delete_horizon() {
     let (_disk, bench, mut log) = open(&config());
@@ -166,8 +169,8 @@ fn a_tombstone_is_kept_until_its_delete_horizon() {
     );
     assert_eq!(timestamps(&log), before, "records keep their timestamps");
 
-    // A cleaning round before the delete horizon keeps the tombstone, and does not postpone the horizon. Stop the clock 70 s short of the
-    // horizon, because `commit_and_flush` adds 61 s.
+    // A cleaning round before the delete horizon keeps the tombstone, and does not postpone the
+    // horizon. Stop the clock 70 s short of the horizon, because `commit_and_flush` adds 61 s.
     bench
         .clock
         .advance(DELETE_RETENTION.saturating_sub(Duration::from_secs(70)));
@@ -325,8 +328,9 @@ fn a_producer_keeps_its_sequence_after_its_records_are_compacted_away() {
         own.map(|(h, _)| (h.base_offset().get(), h.record_count()))
             .collect()
     };
-    // Compaction removed all of the producer's records, but kept two of its batches as empty batches. It kept offset 0 because that is the
-    // first batch of a leader epoch, and offset 2 because that is the producer's latest batch.
+    // Compaction removed all of the producer's records, but kept two of its batches as empty
+    // batches. It kept offset 0 because that is the first batch of a leader epoch, and offset 2
+    // because that is the producer's latest batch.
     assert_eq!(of_9(&log), [(0, 0), (2, 0)]);
     bench.close(log);
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
@@ -351,8 +355,9 @@ fn a_producer_keeps_its_sequence_after_its_records_are_compacted_away() {
     .unwrap();
 }
 
-/// A producer's latest batch may be above the high watermark, and may later be truncated. The cleaner must therefore also keep the header
-/// of the producer's last batch below the high watermark, so that the producer can continue from that batch's sequence number.
+/// A producer's latest batch may be above the high watermark, and may later be truncated. The
+/// cleaner must therefore also keep the header of the producer's last batch below the high
+/// watermark, so that the producer can continue from that batch's sequence number.
 #[test]
 fn a_producer_resumes_its_sequence_after_compaction_and_truncation() {
     let (disk, bench, mut log) = open(&config());
@@ -375,7 +380,8 @@ fn a_producer_resumes_its_sequence_after_compaction_and_truncation() {
     let committed = log.log_end();
     send(&mut log, 2);
     clean_once(&mut log, &bench);
-    // Remove the producer snapshots, so that the producer state must be rebuilt from the batches, as on a new follower.
+    // Remove the producer snapshots, so that the producer state must be rebuilt from the batches,
+    // as on a new follower.
     let fs: Arc<dyn Fs> = Arc::new(disk.mount());
     for name in bench.files() {
         if name.ends_with(".snapshot") {
@@ -390,7 +396,8 @@ fn a_producer_resumes_its_sequence_after_compaction_and_truncation() {
     send(&mut log, 2);
 }
 
-/// Invariant R6: even after cleaning, the start of every leader epoch can be rebuilt from the batches.
+/// Invariant R6: even after cleaning, the start of every leader epoch can be rebuilt from the
+/// batches.
 #[test]
 fn every_leader_epoch_keeps_its_first_batch() {
     let (disk, bench, mut log) = open(&config());
@@ -447,7 +454,8 @@ fn a_full_offset_map_splits_cleaning_into_several_rounds() {
     let superseded = (0..30).filter(|at| offsets_of_key(&found, &format!("key {at}")).len() > 1);
     assert_eq!(superseded.count(), 0);
 
-    // A batch with more keys than the cleaner's offset map can hold is still compacted, over several cleaning rounds.
+    // A batch with more keys than the cleaner's offset map can hold is still compacted, over
+    // several cleaning rounds.
     let large: Vec<KeyValue<'_>> = names[..40]
         .iter()
         .map(|name| (name.as_str(), Some("w")))
@@ -472,7 +480,8 @@ fn a_full_offset_map_splits_cleaning_into_several_rounds() {
     let found = read_records(&log);
     assert!((0..30).all(|at| offsets_of_key(&found, &format!("key {at}")).len() == 1));
 
-    // If the offset map cannot hold even one key, the cleaning round fails and the log is marked as uncleanable.
+    // If the offset map cannot hold even one key, the cleaning round fails and the log is marked as
+    // uncleanable.
     append_until_roll(&mut log);
     commit_and_flush(&mut log, &bench);
     let none = CleanTools {
@@ -565,8 +574,9 @@ fn cleaning_fails_on_a_full_disk_and_leaves_the_log_cleanable() {
     );
 }
 
-/// Regression: the cleaner synced the compacted copy of a segment only after writing all of it. For a large segment, that sync took so long
-/// that the disk was considered hung, and the data directory went offline.
+/// Regression: the cleaner synced the compacted copy of a segment only after writing all of it. For
+/// a large segment, that sync took so long that the disk was considered hung, and the data
+/// directory went offline.
 #[test]
 fn a_cleaned_segment_is_synced_periodically_while_it_is_written() {
     let syncs = |dirty_bytes| {
@@ -600,7 +610,8 @@ fn a_cleaned_segment_is_synced_periodically_while_it_is_written() {
     };
     let (at_the_end, _) = syncs(u64::MAX);
     let (often, written) = syncs(1000);
-    // A sync is due every 1,000 bytes, but the 512-byte write buffer and one batch can delay it. So expect only one sync per 2,000 bytes.
+    // A sync is due every 1,000 bytes, but the 512-byte write buffer and one batch can delay it. So
+    // expect only one sync per 2,000 bytes.
     assert!(
         often >= at_the_end + written / 2000,
         "{often} syncs, not {at_the_end}"
@@ -608,7 +619,8 @@ fn a_cleaned_segment_is_synced_periodically_while_it_is_written() {
     assert!(written > 8000, "{written}");
 }
 
-/// Regression: the cleaner copied segments from which it removed nothing, and then discarded the copies.
+/// Regression: the cleaner copied segments from which it removed nothing, and then discarded the
+/// copies.
 #[test]
 fn an_unchanged_segment_is_not_copied() {
     let (_disk, bench, mut log) = open(&config());
@@ -633,19 +645,22 @@ fn an_unchanged_segment_is_not_copied() {
     .unwrap();
     let after = read_batches(&log);
     assert_eq!(offsets_of_key(&read_records(&log), "key 21"), [new]);
-    // Of the first 60 batches, only the batch at offset 21, which held the old value of "key 21", has changed.
+    // Of the first 60 batches, only the batch at offset 21, which held the old value of "key 21",
+    // has changed.
     let mut kept = before.iter().take(60);
     assert!(kept.all(|batch| after.contains(batch) != (batch.0.base_offset() == offset(21))));
     // The cleaner makes several passes over the segments, and `bytes_read` counts each pass.
     let size: usize = before.iter().map(|(_, bytes)| bytes.len()).sum();
     assert!(tools.counters.bytes_read() > 2 * u64::try_from(size).unwrap());
-    // The cleaner copies only the segments that lose records: the segment with the old "key 21", and those with duplicate `filler` keys.
+    // The cleaner copies only the segments that lose records: the segment with the old "key 21",
+    // and those with duplicate `filler` keys.
     assert!((1..=3).contains(&copies), "{copies} copies");
     let written = tools.counters.bytes_written();
     assert!(written < 3000, "{written} bytes written");
 }
 
-/// Invariant S5: compaction does not change the bytes of a `FileRange` that a reader holds, and an earlier `LogView` stays readable.
+/// Invariant S5: compaction does not change the bytes of a `FileRange` that a reader holds, and an
+/// earlier `LogView` stays readable.
 #[test]
 fn log_views_and_file_ranges_taken_before_compaction_stay_readable() {
     let dir = tempfile::tempdir().unwrap();
@@ -687,8 +702,8 @@ fn log_views_and_file_ranges_taken_before_compaction_stay_readable() {
     }
 }
 
-/// Regression: the cleaner kept the files of replaced segments open until the whole log was compacted. A large log therefore needed twice
-/// its size in disk space.
+/// Regression: the cleaner kept the files of replaced segments open until the whole log was
+/// compacted. A large log therefore needed twice its size in disk space.
 #[cfg(target_os = "linux")]
 #[test]
 fn replaced_segment_files_are_closed_before_cleaning_ends() {
@@ -741,8 +756,9 @@ fn a_truncation_aborts_cleaning_and_lowers_the_cleaner_checkpoint() {
                 bench.dir.run_pending();
             }
         });
-        // The log is truncated when the cleaner waits for the `at`-th time. The first wait comes before the cleaning round begins, so the
-        // round may still succeed. A successful truncation at a later wait must abort the round.
+        // The log is truncated when the cleaner waits for the `at`-th time. The first wait comes
+        // before the cleaning round begins, so the round may still succeed. A successful truncation
+        // at a later wait must abort the round.
         assert!(is_cut || at > 2);
         let is_given_up = matches!(result, Err(CleanError::Aborted));
         assert!(is_given_up || !is_cut || at == 1, "{result:?}");
@@ -785,7 +801,8 @@ fn a_truncation_aborts_cleaning_and_lowers_the_cleaner_checkpoint() {
     );
 }
 
-/// Truncation and retention must not touch a log's segment files while the cleaner is replacing them with compacted copies.
+/// Truncation and retention must not touch a log's segment files while the cleaner is replacing
+/// them with compacted copies.
 #[test]
 fn a_truncation_is_refused_while_cleaned_segments_are_swapped_in() {
     let (_disk, bench, mut log) = open(&config());
@@ -825,8 +842,9 @@ fn config_with_retention_bytes() -> Arc<LogConfig> {
     })
 }
 
-/// With `cleanup.policy=compact,delete`, retention may delete even the latest record of a key. If retention deletes segments during a
-/// cleaning round, the round is aborted, and the next round keeps the latest value of every remaining key.
+/// With `cleanup.policy=compact,delete`, retention may delete even the latest record of a key. If
+/// retention deletes segments during a cleaning round, the round is aborted, and the next round
+/// keeps the latest value of every remaining key.
 #[test]
 fn compaction_and_retention_work_on_the_same_log() {
     let config = config_with_retention_bytes();
@@ -868,8 +886,8 @@ fn compaction_and_retention_work_on_the_same_log() {
     assert_eq!(offsets_of_key(&read_records(&log), "a").len(), 1);
 }
 
-/// Regression: retention deleted a segment file while the cleaner was running. The cleaner mistook the missing file for damage, and skipped
-/// the log until the node restarted.
+/// Regression: retention deleted a segment file while the cleaner was running. The cleaner mistook
+/// the missing file for damage, and skipped the log until the node restarted.
 #[test]
 fn retention_during_cleaning_is_not_mistaken_for_damage() {
     let config = config_with_retention_bytes();
@@ -932,8 +950,9 @@ fn nothing_above_the_high_watermark_or_the_recovery_point_is_cleaned() {
     assert!(report.first_dirty.get() <= middle);
 }
 
-/// A follower that fetches a compacted log ends up with the leader's records and offsets. If the follower then truncates to an offset in a
-/// gap left by compaction, a later crash loses no records.
+/// A follower that fetches a compacted log ends up with the leader's records and offsets. If the
+/// follower then truncates to an offset in a gap left by compaction, a later crash loses no
+/// records.
 #[test]
 fn a_follower_of_a_compacted_log_can_truncate_inside_an_offset_gap() {
     let (_disk, bench, mut leader) = open(&config());
@@ -962,8 +981,9 @@ fn a_follower_of_a_compacted_log_can_truncate_inside_an_offset_gap() {
             .unwrap();
         assert!(new_end.get() <= cut);
         bench.dir.run_pending();
-        // A truncation starts a new active segment. Crash a copy of the disk before that segment has a file.
-        // Regression: if the segment began after an offset gap, recovery reported the gap as lost records.
+        // A truncation starts a new active segment. Crash a copy of the disk before that segment
+        // has a file. Regression: if the segment began after an offset gap, recovery reported the
+        // gap as lost records.
         let early = disk.fork();
         early.crash(cut.unsigned_abs());
         let bench_of_early = start(Arc::new(early.mount()), Path::new(DATA)).unwrap();
@@ -997,8 +1017,8 @@ fn a_follower_of_a_compacted_log_can_truncate_inside_an_offset_gap() {
     }
 }
 
-/// Invariant S8: reads and timestamp lookups in a compacted log give the same results after the index files are deleted. A timestamp lookup
-/// must not return a batch that compaction has emptied.
+/// Invariant S8: reads and timestamp lookups in a compacted log give the same results after the
+/// index files are deleted. A timestamp lookup must not return a batch that compaction has emptied.
 #[test]
 fn deleting_the_indexes_of_a_cleaned_log_changes_no_read_or_lookup_result() {
     let (disk, bench, mut log) = open(&config());
@@ -1075,8 +1095,9 @@ fn an_idle_log_rolls_after_max_compaction_lag() {
     log.apply_retention(WallMillis::from_millis(1_100_002), log.log_end());
     assert_eq!(log.view().active_base(), offset(2));
     commit_and_flush(&mut log, &bench);
-    // The partition journal must record the new active segment. If it still recorded the previous segment, which the cleaner rewrites,
-    // recovery would find a size mismatch after a crash and scan the log.
+    // The partition journal must record the new active segment. If it still recorded the previous
+    // segment, which the cleaner rewrites, recovery would find a size mismatch after a crash and
+    // scan the log.
     let state = bench.dir.log(key(0)).unwrap();
     assert_eq!((state.active_base, state.is_dirty), (offset(2), false));
     let due = find_compacted_log(&bench, key(0));
@@ -1084,7 +1105,8 @@ fn an_idle_log_rolls_after_max_compaction_lag() {
     clean_once(&mut log, &bench);
     assert_eq!(offsets_of_key(&read_records(&log), "a"), [1]);
 
-    // Regression: newly appended records with old timestamps made every retention check roll the segment and trigger compaction.
+    // Regression: newly appended records with old timestamps made every retention check roll the
+    // segment and trigger compaction.
     let mut bases = BTreeSet::new();
     for _ in 0..10 {
         let old = keyed_batch(BatchBuilder::new(), &[("b", Some("old"))], 1000);
@@ -1097,7 +1119,8 @@ fn an_idle_log_rolls_after_max_compaction_lag() {
     bench.clock.advance(Duration::from_secs(101));
     log.apply_retention(bench.clock.wall(), log.log_end());
     assert_eq!(log.view().active_base(), log.log_end(), "they have now");
-    // A reopened log does not know when its records were appended. It uses their timestamps instead, so the old record causes a roll.
+    // A reopened log does not know when its records were appended. It uses their timestamps
+    // instead, so the old record causes a roll.
     let old = keyed_batch(BatchBuilder::new(), &[("b", Some("old"))], 1000);
     append(&mut log, epoch(1), old).unwrap();
     bench.close(log);

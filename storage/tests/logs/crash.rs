@@ -1,4 +1,5 @@
-//! Runs random sequences of operations and power failures on a simulated disk. After each failure, the recovered log must:
+//! Runs random sequences of operations and power failures on a simulated disk. After each failure,
+//! the recovered log must:
 //! - be a prefix of the appended records, and include all flushed records (invariants S6, S1);
 //! - have the right leader epochs (invariant R6).
 
@@ -14,14 +15,17 @@ use ottla_storage::log_dir::LogDirOptions;
 
 use crate::support::*;
 
-/// The contents that the log may have after a crash. The log must be a prefix of one of the `histories`, and must not end below `flushed`.
+/// The contents that the log may have after a crash. The log must be a prefix of one of the
+/// `histories`, and must not end below `flushed`.
 struct PossibleLogContents {
-    /// The versions of the log that a crash may leave, each as a list of (offset, value). The last is the current log. Each earlier one is
-    /// the log before a truncation that a crash may still undo.
+    /// The versions of the log that a crash may leave, each as a list of (offset, value). The last
+    /// is the current log. Each earlier one is the log before a truncation that a crash may still
+    /// undo.
     histories: Vec<Vec<(i64, String)>>,
     flushed: i64,
     log_start: i64,
-    /// The log end offset after the latest truncation, or -1 if the log has not been truncated since it was recovered.
+    /// The log end offset after the latest truncation, or -1 if the log has not been truncated
+    /// since it was recovered.
     end_after_last_truncation: i64,
     appended: u64,
 }
@@ -46,8 +50,9 @@ impl PossibleLogContents {
         format!("value {}", self.appended)
     }
 
-    /// Records the log's flushed end offset. Once a crash can no longer undo the latest truncation, also drops the outdated `histories`.
-    /// `is_clean` says that the log is marked as needing no recovery, which implies that the truncation is durable.
+    /// Records the log's flushed end offset. Once a crash can no longer undo the latest truncation,
+    /// also drops the outdated `histories`. `is_clean` says that the log is marked as needing no
+    /// recovery, which implies that the truncation is durable.
     fn update_after_flush(&mut self, log: &PartitionLog, is_clean: bool) {
         self.flushed = log.flushed_end().get();
         let is_all_flushed =
@@ -66,7 +71,8 @@ impl PossibleLogContents {
         }
     }
 
-    /// Asserts that `found`, the log's records after a crash, is an outcome that the model allows. Then updates the model to that outcome.
+    /// Asserts that `found`, the log's records after a crash, is an outcome that the model allows.
+    /// Then updates the model to that outcome.
     fn assert_valid_recovery_then_resync_model(
         &mut self,
         found: &[(i64, String)],
@@ -88,8 +94,9 @@ impl PossibleLogContents {
             let is_same = found.iter().all(|record| wanted.next() == Some(record));
             is_same && wanted.next().is_none()
         };
-        // Keep every history that matches the recovered log. Several may match if they differ only below the log start, and that
-        // difference still matters, because a later crash may bring those deleted records back.
+        // Keep every history that matches the recovered log. Several may match if they differ only
+        // below the log start, and that difference still matters, because a later crash may bring
+        // those deleted records back.
         let newest = self
             .histories
             .last()
@@ -130,7 +137,8 @@ fn random_config(rng: &mut Rng) -> Arc<LogConfig> {
     })
 }
 
-/// Invariant R6: checks that the log reports the right epoch for each batch, and the right end offset for each epoch.
+/// Invariant R6: checks that the log reports the right epoch for each batch, and the right end
+/// offset for each epoch.
 fn assert_epoch_cache_matches_batches(log: &PartitionLog, seed: u64) {
     let view = log.view();
     let batches = batch_epochs(log);
@@ -190,7 +198,8 @@ fn truncate_at_random(
     }
 }
 
-/// Simulates one run of the broker. It recovers the log, performs random operations, and ends without a clean shutdown.
+/// Simulates one run of the broker. It recovers the log, performs random operations, and ends
+/// without a clean shutdown.
 fn run_random_operations_until_crash(
     disk: &SimDisk,
     model: &mut PossibleLogContents,
@@ -198,8 +207,8 @@ fn run_random_operations_until_crash(
     seed: u64,
     leader: u16,
 ) {
-    // With an odd seed, use the settings of a directory with very many logs. Idle files are closed, and small logs get no index files and
-    // no producer snapshot.
+    // With an odd seed, use the settings of a directory with very many logs. Idle files are closed,
+    // and small logs get no index files and no producer snapshot.
     let is_frugal = seed % 2 == 1;
     let tune = |options: &mut LogDirOptions| {
         options.tuning.write_ahead_file_bytes = 2000;
@@ -209,7 +218,8 @@ fn run_random_operations_until_crash(
     };
     let bench = start_with(Arc::new(disk.mount()), Path::new("/data"), tune).unwrap();
     if seed % 4 >= 2 {
-        // Enable two optional storage features. Disable them again in leader epoch 3, as if the cluster's feature level had been lowered.
+        // Enable two optional storage features. Disable them again in leader epoch 3, as if the
+        // cluster's feature level had been lowered.
         bench.dir.allow_cheap_rolls(leader != 3);
         bench.dir.allow_write_ahead_log(leader != 3);
         bench.dir.treat_files_as_large();
@@ -227,7 +237,8 @@ fn run_random_operations_until_crash(
     }
     for step in 0..rng.below(60) {
         if is_frugal && step % 5 == 4 {
-            // Run the pending flushes. Otherwise the unsynced segments would use up the limit on open files.
+            // Run the pending flushes. Otherwise the unsynced segments would use up the limit on
+            // open files.
             bench.dir.run_pending();
         }
         match rng.below(12) {
@@ -280,8 +291,9 @@ fn run_random_operations_and_crashes(seed: u64) {
         if rng.chance(80) {
             disk.crash(rng.next_u64());
         } else {
-            // Killing the process preserves the page cache, so no record may be lost. To check that, the model treats all records as
-            // flushed. It does not do so while a truncation is pending, when the log has more than one possible history.
+            // Killing the process preserves the page cache, so no record may be lost. To check
+            // that, the model treats all records as flushed. It does not do so while a truncation
+            // is pending, when the log has more than one possible history.
             disk.kill();
             if let [only] = model.histories.as_slice() {
                 let end = only

@@ -1,4 +1,5 @@
-//! Tests with damaged files. Readers must get the right batches or an error. A repair from an intact replica must restore every record.
+//! Tests with damaged files. Readers must get the right batches or an error. A repair from an
+//! intact replica must restore every record.
 //!
 //! These tests check the invariants S9, S10 and S11.
 
@@ -38,8 +39,9 @@ fn producer_stamp(sequence: Option<i32>) -> ProducerStamp {
     }
 }
 
-/// Appends plain batches and transactions that span several segments and three leader epochs. The transactions alternate between abort and
-/// commit. Most keys repeat, so that compaction has records to remove.
+/// Appends plain batches and transactions that span several segments and three leader epochs. The
+/// transactions alternate between abort and commit. Most keys repeat, so that compaction has
+/// records to remove.
 fn append_plain_and_txn_batches(log: &mut PartitionLog) {
     for round in 0..7_u16 {
         let leader = epoch(1 + round / 3);
@@ -91,14 +93,16 @@ fn append_plain_and_txn_batches(log: &mut PartitionLog) {
     log.note_high_watermark(log.log_end());
 }
 
-/// The baseline for the damage tests: a disk with one intact log after a clean shutdown, and the results of querying that log.
+/// The baseline for the damage tests: a disk with one intact log after a clean shutdown, and the
+/// results of querying that log.
 struct UndamagedLog {
     disk: SimDisk,
     config: Arc<LogConfig>,
     answers: LogReadAndLookupResults,
 }
 
-/// The results of reading a whole log, and of looking up its offsets by timestamp and by leader epoch.
+/// The results of reading a whole log, and of looking up its offsets by timestamp and by leader
+/// epoch.
 #[derive(Debug, PartialEq)]
 struct LogReadAndLookupResults {
     bounds: Range<Offset>,
@@ -113,8 +117,8 @@ fn batch_offset_range(batch: &[u8]) -> Range<Offset> {
     header.base_offset()..header.next_offset()
 }
 
-/// Reads from `offsets.start` to at least `offsets.end`. Returns the batches, and the aborted transactions among them. Omits empty batches
-/// that have no producer id.
+/// Reads from `offsets.start` to at least `offsets.end`. Returns the batches, and the aborted
+/// transactions among them. Omits empty batches that have no producer id.
 fn read_batches(
     view: &LogView,
     offsets: Range<Offset>,
@@ -209,7 +213,8 @@ impl UndamagedLog {
         }
     }
 
-    /// The paths of the files in the log's directory and in the data directory, except the `meta.properties` files.
+    /// The paths of the files in the log's directory and in the data directory, except the
+    /// `meta.properties` files.
     fn file_paths(&self) -> Vec<PathBuf> {
         let fs = self.disk.mount();
         let of = |dir: PathBuf| {
@@ -224,7 +229,8 @@ impl UndamagedLog {
             .collect()
     }
 
-    /// Returns a copy of the disk on which the file at `path` contains `bytes`. If `bytes` is `None`, the file is removed.
+    /// Returns a copy of the disk on which the file at `path` contains `bytes`. If `bytes` is
+    /// `None`, the file is removed.
     fn disk_with_replaced_file(&self, path: &Path, bytes: Option<Vec<u8>>) -> SimDisk {
         let disk = self.disk.fork();
         if let Some(bytes) = bytes {
@@ -243,8 +249,9 @@ impl UndamagedLog {
         (bench, log)
     }
 
-    /// Opens the log on `disk`, then alternates between reading it and running `Repair::Salvage` until the reads find no more damage.
-    /// That repair keeps the intact batches and marks the other offsets as lost. `what` names the test case in assertion messages.
+    /// Opens the log on `disk`, then alternates between reading it and running `Repair::Salvage`
+    /// until the reads find no more damage. That repair keeps the intact batches and marks the
+    /// other offsets as lost. `what` names the test case in assertion messages.
     fn open_and_drop_damaged_batches(&self, disk: &SimDisk, what: &str) -> (Bench, PartitionLog) {
         let (bench, mut log) = self.recover_and_open(disk);
         for _ in 0..4 {
@@ -284,8 +291,9 @@ impl UndamagedLog {
         }
     }
 
-    /// Opens the damaged log on `disk`, restores its lost batches from the undamaged log, and asserts that both logs then give the same
-    /// query results. Returns the number of batches that had been lost.
+    /// Opens the damaged log on `disk`, restores its lost batches from the undamaged log, and
+    /// asserts that both logs then give the same query results. Returns the number of batches that
+    /// had been lost.
     fn repair_copy_and_assert_it_matches(&self, disk: &SimDisk, what: &str) -> usize {
         let (bench, mut log) = self.open_and_drop_damaged_batches(disk, what);
         let view = log.view();
@@ -330,7 +338,8 @@ fn is_segment(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "log")
 }
 
-/// Invariant S9: a read never returns damaged bytes. A flipped bit loses at most one batch, and only if the bit is in a `.log` file.
+/// Invariant S9: a read never returns damaged bytes. A flipped bit loses at most one batch, and
+/// only if the bit is in a `.log` file.
 #[test]
 fn s9_a_flipped_bit_in_any_file_loses_at_most_one_batch() {
     for is_compacted in [false, true] {
@@ -354,7 +363,8 @@ fn s9_a_flipped_bit_in_any_file_loses_at_most_one_batch() {
     }
 }
 
-/// Invariant S9: a corrupt base offset or leader epoch is detected, although the batch's CRC includes neither field. Two cases are hard:
+/// Invariant S9: a corrupt base offset or leader epoch is detected, although the batch's CRC
+/// includes neither field. Two cases are hard:
 /// - In a compacted log, a wrong base offset can fall into an offset gap and look valid.
 /// - A missing index is rebuilt from the damaged segment, so it cannot reveal the error.
 #[test]
@@ -394,8 +404,9 @@ fn s9_a_flipped_bit_in_a_base_offset_or_epoch_is_detected() {
     }
 }
 
-/// Invariant S9: a batch is never served at a wrong offset. Regression: disk damage zeroed a batch's base offset but not the rest of the
-/// batch. The CRC does not include the base offset, so the batch seemed to be intact and at offset 0.
+/// Invariant S9: a batch is never served at a wrong offset. Regression: disk damage zeroed a
+/// batch's base offset but not the rest of the batch. The CRC does not include the base offset, so
+/// the batch seemed to be intact and at offset 0.
 #[test]
 fn s9_a_batch_with_a_zeroed_base_offset_is_not_served_at_offset_zero() {
     for is_compacted in [false, true] {
@@ -415,7 +426,8 @@ fn s9_a_batch_with_a_zeroed_base_offset_is_not_served_at_offset_zero() {
     }
 }
 
-/// Invariant S10: records that are missing from a damaged segment file are reported as lost, and can be restored from another copy.
+/// Invariant S10: records that are missing from a damaged segment file are reported as lost, and
+/// can be restored from another copy.
 #[test]
 fn s10_a_truncated_zeroed_or_missing_file_can_be_repaired() {
     for is_compacted in [false, true] {
@@ -443,7 +455,8 @@ fn s10_a_truncated_zeroed_or_missing_file_can_be_repaired() {
     }
 }
 
-/// Invariant S8: the `.txnindex` files and the `has-aborted-transactions` file can be rebuilt from the segments.
+/// Invariant S8: the `.txnindex` files and the `has-aborted-transactions` file can be rebuilt from
+/// the segments.
 #[test]
 fn s8_aborted_transactions_are_recovered_without_their_index_files() {
     let original = UndamagedLog::new(false);
@@ -463,7 +476,8 @@ fn s8_aborted_transactions_are_recovered_without_their_index_files() {
     );
 }
 
-/// Invariant S10: if a log's directory has disappeared, all its offsets are reported as lost. The log does not silently restart as empty.
+/// Invariant S10: if a log's directory has disappeared, all its offsets are reported as lost. The
+/// log does not silently restart as empty.
 #[test]
 fn s10_all_offsets_of_a_log_are_reported_as_lost_if_its_directory_is_missing() {
     let original = UndamagedLog::new(false);
@@ -483,7 +497,8 @@ fn s10_all_offsets_of_a_log_are_reported_as_lost_if_its_directory_is_missing() {
     assert_eq!(query_whole_log(&log.view()).unwrap(), original.answers);
 }
 
-/// Invariant S11: damage to the file `partition-journal`, which stores each log's start and end offsets, does not change the log's records.
+/// Invariant S11: damage to the file `partition-journal`, which stores each log's start and end
+/// offsets, does not change the log's records.
 #[test]
 fn s11_a_damaged_journal_does_not_change_the_records_of_a_log() {
     let config = small_config();
@@ -517,7 +532,8 @@ fn s11_a_damaged_journal_does_not_change_the_records_of_a_log() {
 
 /// Invariant S11: damage to the file `partition-journal`, which lists the logs, loses no records.
 ///
-/// Regression: a topic was recreated, but the damaged file still listed the old topic id. The new topic's log was treated as empty.
+/// Regression: a topic was recreated, but the damaged file still listed the old topic id. The new
+/// topic's log was treated as empty.
 #[test]
 fn s11_the_log_of_a_recreated_topic_is_found_without_its_journal_entry() {
     let original = UndamagedLog::new(false);
@@ -538,8 +554,9 @@ fn s11_the_log_of_a_recreated_topic_is_found_without_its_journal_entry() {
     );
 }
 
-/// Invariant S11: a log keeps its records even if `partition-journal`, the file that stores the log's offsets, loses its last entries.
-/// Recovery must cope without knowing of that loss, because after a crash a shortened journal looks like an unfinished write.
+/// Invariant S11: a log keeps its records even if `partition-journal`, the file that stores the
+/// log's offsets, loses its last entries. Recovery must cope without knowing of that loss, because
+/// after a crash a shortened journal looks like an unfinished write.
 #[test]
 fn s11_a_journal_truncated_after_retention_loses_no_records() {
     let config = small_config();
@@ -565,7 +582,8 @@ fn s11_a_journal_truncated_after_retention_loses_no_records() {
     }
 }
 
-/// Invariant S8: lookups give correct results despite a truncated time index, and the index can be rebuilt from the segment.
+/// Invariant S8: lookups give correct results despite a truncated time index, and the index can be
+/// rebuilt from the segment.
 #[test]
 fn s8_a_damaged_index_is_rebuilt_while_the_log_stays_open() {
     let original = UndamagedLog::new(false);
@@ -640,8 +658,9 @@ fn a_missing_segment_is_restored_when_the_log_starts_inside_a_batch() {
     assert_eq!(query_whole_log(&log.view()).unwrap(), expected);
 }
 
-/// Regression: both files that store a log's topic id, `partition-journal` and `partition.metadata`, had lost it. The broker could not
-/// identify the log's directory, so the replica stayed offline forever.
+/// Regression: both files that store a log's topic id, `partition-journal` and
+/// `partition.metadata`, had lost it. The broker could not identify the log's directory, so the
+/// replica stayed offline forever.
 #[test]
 fn a_log_whose_topic_id_was_lost_is_renamed_and_replaced_by_an_empty_log() {
     let original = UndamagedLog::new(false);
@@ -653,8 +672,9 @@ fn a_log_whose_topic_id_was_lost_is_renamed_and_replaced_by_an_empty_log() {
     assert!(names.iter().any(|name| name.ends_with("-stray")));
 }
 
-/// Invariant S11: losing the partition journal must not hide a loss of records. Regression: a power failure destroyed the journal and the
-/// log's first segment. The replica then reported that segment's records as deleted instead of lost.
+/// Invariant S11: losing the partition journal must not hide a loss of records. Regression: a power
+/// failure destroyed the journal and the log's first segment. The replica then reported that
+/// segment's records as deleted instead of lost.
 #[test]
 fn s11_a_missing_first_segment_is_reported_as_lost_even_without_the_journal() {
     let original = UndamagedLog::new(false);
@@ -752,8 +772,8 @@ fn lost_records_are_restored_in_any_order_but_only_from_valid_batches() {
     assert_eq!(query_whole_log(&log.view()).unwrap(), original.answers);
 }
 
-/// Regression: a range of lost offsets (a hole) was split at the log start offset. The batch that spans the log start offset fitted in
-/// neither part, so the repair always rejected that batch.
+/// Regression: a range of lost offsets (a hole) was split at the log start offset. The batch that
+/// spans the log start offset fitted in neither part, so the repair always rejected that batch.
 #[test]
 fn a_zeroed_batch_that_spans_the_log_start_is_restored() {
     let mut original = UndamagedLog::new(false);
@@ -780,7 +800,8 @@ fn a_zeroed_batch_that_spans_the_log_start_is_restored() {
     assert_eq!(found[0], original.answers.batches.remove(3));
 }
 
-/// Regression: the patch also covered the deleted offsets, so the replica lacked their records without knowing it.
+/// Regression: the patch also covered the deleted offsets, so the replica lacked their records
+/// without knowing it.
 #[test]
 fn deleted_records_before_a_patch_are_copied_again_when_the_log_start_moves_back() {
     let original = UndamagedLog::new(false);
@@ -806,7 +827,8 @@ fn deleted_records_before_a_patch_are_copied_again_when_the_log_start_moves_back
     assert_eq!(query_whole_log(&log.view()).unwrap(), original.answers);
 }
 
-/// The test damages the batch at offset 2, which is the abort marker for the transactional record at offset 1.
+/// The test damages the batch at offset 2, which is the abort marker for the transactional record
+/// at offset 1.
 #[test]
 fn a_transaction_stays_aborted_after_a_repair_skips_its_lost_marker() {
     let original = UndamagedLog::new(false);
@@ -878,7 +900,8 @@ fn corrupt_byte(fs: &dyn Fs, path: &Path, position: u64) {
     file.sync().unwrap();
 }
 
-/// Invariant S9: a read verifies CRCs unless this process wrote or verified the same bytes within the last 10 seconds.
+/// Invariant S9: a read verifies CRCs unless this process wrote or verified the same bytes within
+/// the last 10 seconds.
 #[test]
 fn s9_reads_skip_the_crc_check_only_for_recently_written_or_verified_bytes() {
     let (_disk, bench, mut log) = open(&small_config());

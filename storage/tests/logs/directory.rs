@@ -1,4 +1,5 @@
-//! Tests of a data directory as a whole, such as its startup checks, its handling of disk faults, and the deletion of its logs.
+//! Tests of a data directory as a whole, such as its startup checks, its handling of disk faults,
+//! and the deletion of its logs.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -67,7 +68,8 @@ fn a_directory_of_another_node_cluster_or_version_is_refused() {
     );
 }
 
-/// A node can crash at any step while it initialises a new data directory. The next start must accept the partly initialised directory.
+/// A node can crash at any step while it initialises a new data directory. The next start must
+/// accept the partly initialised directory.
 #[test]
 fn an_interrupted_first_start_can_be_repeated() {
     let first_start = |disk: &SimDisk| {
@@ -101,7 +103,8 @@ fn a_locked_data_directory_cannot_be_opened_again() {
     start(Arc::new(StdFs), root.path()).unwrap();
 }
 
-/// Invariant S7: after one failed sync the directory stays offline, even if later syncs would succeed.
+/// Invariant S7: after one failed sync the directory stays offline, even if later syncs would
+/// succeed.
 #[test]
 fn a_failed_sync_takes_the_directory_offline_for_good() {
     let disk = SimDisk::new();
@@ -185,7 +188,8 @@ fn appends_fail_on_a_full_disk_and_resume_when_space_is_freed() {
     );
 }
 
-/// Regression: if the leader epoch checkpoint did not fit on the disk, the log stayed offline even after space was freed.
+/// Regression: if the leader epoch checkpoint did not fit on the disk, the log stayed offline even
+/// after space was freed.
 #[test]
 fn a_flush_is_retried_after_a_full_disk() {
     let disk = SimDisk::new();
@@ -204,7 +208,8 @@ fn a_flush_is_retried_after_a_full_disk() {
     assert!(!bench.events.of(key(0)).contains(&LogEvent::FlushFailed));
 }
 
-/// Regression: if a recovery scan hit a full disk, the log stayed offline until the next start, even after space was freed.
+/// Regression: if a recovery scan hit a full disk, the log stayed offline until the next start,
+/// even after space was freed.
 #[test]
 fn a_recovery_scan_is_retried_after_a_full_disk() {
     let disk = SimDisk::new();
@@ -237,9 +242,11 @@ fn a_recovery_scan_is_retried_after_a_full_disk() {
     assert!(bench.create(key(0), &config).is_ok());
 }
 
-/// Rebuilding a lost metadata quorum needs each log's highest leader epoch, and `leader-epoch-checkpoint` may lag behind the batches.
+/// Rebuilding a lost metadata quorum needs each log's highest leader epoch, and
+/// `leader-epoch-checkpoint` may lag behind the batches.
 ///
-/// Regression: the rebuild read only that file. It then assigned a leader epoch that was too low, which took the replica offline.
+/// Regression: the rebuild read only that file. It then assigned a leader epoch that was too low,
+/// which took the replica offline.
 #[test]
 fn offline_inspection_finds_a_leader_epoch_stored_only_in_batches() {
     let disk = SimDisk::new();
@@ -273,9 +280,11 @@ fn offline_inspection_finds_a_leader_epoch_stored_only_in_the_journal() {
     );
 }
 
-/// Offline inspection reports a log's highest leader epoch, so that the rebuild of a lost metadata quorum can assign a higher one.
+/// Offline inspection reports a log's highest leader epoch, so that the rebuild of a lost metadata
+/// quorum can assign a higher one.
 ///
-/// Regression: the CRC does not protect a batch's epoch. Disk damage made one epoch so large that no higher epoch could be assigned.
+/// Regression: the CRC does not protect a batch's epoch. Disk damage made one epoch so large that
+/// no higher epoch could be assigned.
 #[test]
 fn offline_inspection_ignores_the_damaged_epoch_of_a_synced_batch() {
     let disk = SimDisk::new();
@@ -301,7 +310,8 @@ fn inspect_first_log_offline(disk: &SimDisk) -> StoredLog {
     stopped.logs().unwrap().remove(0)
 }
 
-/// Regression: if closing a log failed, the log could not be opened again until the broker had restarted.
+/// Regression: if closing a log failed, the log could not be opened again until the broker had
+/// restarted.
 #[test]
 fn a_log_that_was_closed_on_a_full_disk_opens_when_there_is_room() {
     let disk = SimDisk::new();
@@ -324,8 +334,9 @@ fn a_log_that_was_closed_on_a_full_disk_opens_when_there_is_room() {
     assert_eq!(contents(&log), written);
 }
 
-/// Regression: a truncation failed on a full disk, and was retried after its log had been deleted. The retry took the data directory
-/// offline, or removed files of a new log with the same topic name and partition.
+/// Regression: a truncation failed on a full disk, and was retried after its log had been deleted.
+/// The retry took the data directory offline, or removed files of a new log with the same topic
+/// name and partition.
 #[test]
 fn a_truncation_is_not_retried_after_its_log_is_deleted() {
     let disk = SimDisk::new();
@@ -333,8 +344,8 @@ fn a_truncation_is_not_retried_after_its_log_is_deleted() {
     let mut log = bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 60);
     bench.settle();
-    // Find the smallest amount of free space with which `truncate_to` succeeds. That leaves no room for the file writes that
-    // `truncate_to` queues, so they fail.
+    // Find the smallest amount of free space with which `truncate_to` succeeds. That leaves no room
+    // for the file writes that `truncate_to` queues, so they fail.
     let takes = |space| {
         disk.limit_space(Some(space));
         log.truncate_to(offset(31), arrival().now).is_ok()
@@ -353,8 +364,9 @@ fn a_truncation_is_not_retried_after_its_log_is_deleted() {
 
 /// While a segment file is being read, its truncations are deferred.
 ///
-/// Regression: closing the log applied the deferred truncations in arbitrary order. Applying a larger size after a smaller one extended the
-/// file with zeros, which were served as records after a restart.
+/// Regression: closing the log applied the deferred truncations in arbitrary order. Applying a
+/// larger size after a smaller one extended the file with zeros, which were served as records after
+/// a restart.
 #[test]
 fn a_segment_truncated_several_times_has_the_size_of_the_last_truncation() {
     let disk = SimDisk::new();
@@ -472,7 +484,8 @@ fn many_logs_flush_with_one_sync_of_the_journal() {
     }
     let before = disk.counts().file_syncs;
     bench.dir.run_pending();
-    // Each of the 10 logs syncs its segment, its leader epoch checkpoint and its `checksums` file. The shared journal file is synced once.
+    // Each of the 10 logs syncs its segment, its leader epoch checkpoint and its `checksums` file.
+    // The shared journal file is synced once.
     assert_eq!(disk.counts().file_syncs - before, 31);
     assert!(logs.iter().all(|log| log.flushed_end() == offset(1)));
 }
@@ -520,8 +533,9 @@ fn a_deleted_log_is_unlisted_at_once_and_its_files_are_removed_later() {
     assert!(*stray.lock().unwrap() && names()[0].ends_with("-stray"));
 }
 
-/// Regression: on a full disk, a deleted log could not be removed from the data directory's list of logs, and this was not retried. If the
-/// topic was then recreated, the next start mistook the new log for the deleted one, and renamed it as a stray partition.
+/// Regression: on a full disk, a deleted log could not be removed from the data directory's list of
+/// logs, and this was not retried. If the topic was then recreated, the next start mistook the new
+/// log for the deleted one, and renamed it as a stray partition.
 #[test]
 fn a_removal_is_retried_after_a_full_disk_and_spares_a_recreated_topic() {
     let disk = SimDisk::new();
@@ -558,8 +572,9 @@ fn a_removal_is_retried_after_a_full_disk_and_spares_a_recreated_topic() {
     assert!(bench.create(anew, &config).is_ok());
 }
 
-/// Regression: a log's deletion was retried after its topic had been recreated. Without a free file descriptor, the retry could not read
-/// the topic id, so it mistook the new log for the old one. Its attempt to rename the new log took the data directory offline.
+/// Regression: a log's deletion was retried after its topic had been recreated. Without a free file
+/// descriptor, the retry could not read the topic id, so it mistook the new log for the old one.
+/// Its attempt to rename the new log took the data directory offline.
 #[test]
 fn a_retried_removal_spares_a_new_log_with_the_same_name() {
     let config = small_config();
@@ -597,8 +612,9 @@ fn a_retried_removal_spares_a_new_log_with_the_same_name() {
     assert!(made > 0, "none was made between two tries");
 }
 
-/// Regression: a replica was moved to another broker and back before its old log had been removed. The broker reopened that log, and
-/// the pending removal then deleted it together with its new records.
+/// Regression: a replica was moved to another broker and back before its old log had been removed.
+/// The broker reopened that log, and the pending removal then deleted it together with its new
+/// records.
 #[test]
 fn a_log_with_a_pending_removal_cannot_be_opened() {
     let disk = SimDisk::new();
@@ -626,8 +642,9 @@ fn a_log_with_a_pending_removal_cannot_be_opened() {
     assert_eq!(contents(&log).len(), 1);
 }
 
-/// Regression: a replica was deleted, recreated and deleted again before the files of the first deletion were removed. The `-delete`
-/// directory still existed, so the second rename failed and took the data directory offline.
+/// Regression: a replica was deleted, recreated and deleted again before the files of the first
+/// deletion were removed. The `-delete` directory still existed, so the second rename failed and
+/// took the data directory offline.
 #[test]
 fn a_recreated_log_can_be_deleted_while_its_old_files_still_exist() {
     let root = tempfile::tempdir().unwrap();
@@ -650,7 +667,8 @@ fn a_recreated_log_can_be_deleted_while_its_old_files_still_exist() {
     let dirs = names.iter().filter(|entry| entry.is_dir);
     let mut dirs: Vec<_> = dirs.map(|entry| entry.name.as_str()).collect();
     dirs.sort_unstable();
-    // The log was set aside twice, and both `-stray` directories must remain, because an operator may need the records in either of them.
+    // The log was set aside twice, and both `-stray` directories must remain, because an operator
+    // may need the records in either of them.
     assert!(
         matches!(dirs[..], [one, other] if one.ends_with("-stray") && other.ends_with("-stray.2")),
         "{dirs:?}"
@@ -719,7 +737,8 @@ fn a_stop_is_clean_only_if_all_logs_are_closed() {
     assert_eq!(bench.dir.log(key(0)).unwrap().high_watermark, offset(4));
 }
 
-/// Startup must remove the clean-shutdown marker. Otherwise the next crash would look like a clean stop.
+/// Startup must remove the clean-shutdown marker. Otherwise the next crash would look like a clean
+/// stop.
 #[test]
 fn startup_durably_removes_the_clean_shutdown_marker() {
     let disk = SimDisk::new();
@@ -736,8 +755,8 @@ fn startup_durably_removes_the_clean_shutdown_marker() {
     }
 }
 
-/// KAFKA-1647: a log must keep its high watermark even if no leader is assigned to it. Otherwise the next start would reset the high
-/// watermark to 0, and all records would count as uncommitted.
+/// KAFKA-1647: a log must keep its high watermark even if no leader is assigned to it. Otherwise
+/// the next start would reset the high watermark to 0, and all records would count as uncommitted.
 #[test]
 fn a_log_without_a_leader_keeps_its_high_watermark() {
     let disk = SimDisk::new();
@@ -766,7 +785,8 @@ fn a_log_without_a_leader_keeps_its_high_watermark() {
     }
 }
 
-/// KAFKA-13403: a background job may find that the files it should remove are already gone. That must not count as a disk failure.
+/// KAFKA-13403: a background job may find that the files it should remove are already gone. That
+/// must not count as a disk failure.
 #[test]
 fn an_already_deleted_file_is_not_a_disk_failure() {
     let root = tempfile::tempdir().unwrap();
@@ -785,7 +805,8 @@ fn an_already_deleted_file_is_not_a_disk_failure() {
         bench.dir.delete(key, log, Duration::from_secs(1), done);
         bench.dir.run_pending();
     };
-    // Retention schedules some segment files for removal. Delete the whole log before that job runs.
+    // Retention schedules some segment files for removal. Delete the whole log before that job
+    // runs.
     let mut log = bench.create(key(0), &config).unwrap();
     append_many(&mut log, 30);
     assert!(log.apply_retention(arrival().now, log.log_end()).segments > 0);
@@ -802,7 +823,8 @@ fn an_already_deleted_file_is_not_a_disk_failure() {
     assert!(bench.dir.log(key(1)).is_none());
 }
 
-/// Regression: startup removed every directory that ended in `-delete`, even if ottla had not created it.
+/// Regression: startup removed every directory that ended in `-delete`, even if ottla had not
+/// created it.
 #[test]
 fn startup_keeps_unrelated_directories_that_have_the_delete_suffix() {
     let disk = SimDisk::new();
@@ -822,8 +844,9 @@ fn startup_keeps_unrelated_directories_that_have_the_delete_suffix() {
     assert_eq!(dirs, ["old-delete", "orders-1-delete"]);
 }
 
-/// Regression: the power failed after a log's directory was renamed for removal, but before the removal was recorded in the journal.
-/// After the restart, the log counted as missing, and the replica could never be assigned to this node again.
+/// Regression: the power failed after a log's directory was renamed for removal, but before the
+/// removal was recorded in the journal. After the restart, the log counted as missing, and the
+/// replica could never be assigned to this node again.
 #[test]
 fn a_log_renamed_for_removal_is_not_reported_missing() {
     for suffix in ["-delete", "-stray", "-stray.2"] {
@@ -846,7 +869,8 @@ fn a_log_renamed_for_removal_is_not_reported_missing() {
     }
 }
 
-/// Cleanly closed logs need no recovery, so startup syncs only `partition-journal`, the file that stores the state of all logs.
+/// Cleanly closed logs need no recovery, so startup syncs only `partition-journal`, the file that
+/// stores the state of all logs.
 #[test]
 fn startup_after_a_clean_shutdown_syncs_no_log() {
     let disk = SimDisk::new();
@@ -932,7 +956,8 @@ fn readers_see_whole_batches_while_the_log_is_written_rolled_and_shortened() {
                     let mut at = view.log_start();
                     while at < view.log_end() {
                         let Ok(range) = view.read(at, read_limits(300)) else {
-                            // The read may fail only if retention has deleted the segment since the snapshot `view` was taken.
+                            // The read may fail only if retention has deleted the segment since the
+                            // snapshot `view` was taken.
                             assert!(reader.view().log_start() > at);
                             break;
                         };
@@ -969,8 +994,9 @@ impl Drop for SetFlagOnDrop<'_> {
     }
 }
 
-/// An event listener that removes all logs when the first recovery scan reports its result. A broker removes logs during recovery if the
-/// cluster metadata shows that their topic was recreated.
+/// An event listener that removes all logs when the first recovery scan reports its result. A
+/// broker removes logs during recovery if the cluster metadata shows that their topic was
+/// recreated.
 #[derive(Debug, Default)]
 struct LogRemovingEventListener {
     dir: OnceLock<Weak<LogDir>>,
@@ -1023,7 +1049,8 @@ fn a_removal_waits_for_a_running_recovery_scan() {
     events.dir.set(Arc::downgrade(&dir)).unwrap();
     assert_eq!(dir.unrecovered().len(), 3);
     dir.recover(&config).unwrap();
-    // The first log was being scanned, so its removal has to wait. The other two logs were removed before their scans began.
+    // The first log was being scanned, so its removal has to wait. The other two logs were removed
+    // before their scans began.
     let heard = events.heard.lock().unwrap().clone();
     assert!(
         matches!(heard[..], [LogEvent::Recovered { .. }]),
@@ -1036,8 +1063,9 @@ fn a_removal_waits_for_a_running_recovery_scan() {
     assert_eq!(dir.log_count(), 0);
 }
 
-/// Regression (invariant R4): a power failure lost the first segment of an unsynced log, but not the later segments. The log treated the
-/// missing records as deleted by retention, so an incomplete replica joined the ISR.
+/// Regression (invariant R4): a power failure lost the first segment of an unsynced log, but not
+/// the later segments. The log treated the missing records as deleted by retention, so an
+/// incomplete replica joined the ISR.
 #[test]
 fn a_lost_first_segment_is_not_mistaken_for_an_expired_one() {
     let config = small_config();

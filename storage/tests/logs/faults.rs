@@ -1,4 +1,5 @@
-//! Tests that a data directory distinguishes a broken disk from a temporary lack of file descriptors or disk space.
+//! Tests that a data directory distinguishes a broken disk from a temporary lack of file
+//! descriptors or disk space.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -37,8 +38,8 @@ impl FaultyDiskFixture {
         self.bench.create(key(0), &self.config).unwrap()
     }
 
-    /// Runs the pending I/O jobs for three simulated seconds with no file descriptors available, and for three more with descriptors.
-    /// Then asserts that the data directory is still online.
+    /// Runs the pending I/O jobs for three simulated seconds with no file descriptors available,
+    /// and for three more with descriptors. Then asserts that the data directory is still online.
     fn run_jobs_without_then_with_descriptors(&self) {
         for is_spent in [true, false] {
             self.disk.spend_descriptors(is_spent);
@@ -63,7 +64,8 @@ impl FaultyDiskFixture {
     }
 }
 
-/// Regression: an append that found no free file descriptor took the data directory offline. A node with no other data directory exited.
+/// Regression: an append that found no free file descriptor took the data directory offline. A node
+/// with no other data directory exited.
 #[test]
 fn an_append_fails_without_descriptors_and_succeeds_once_they_are_free() {
     let fixture = FaultyDiskFixture::new();
@@ -148,7 +150,8 @@ fn file_jobs_are_retried_after_running_out_of_descriptors() {
     assert!(!names.iter().any(|entry| entry.is_dir), "{names:?}");
 }
 
-/// Regression: if a follower's truncation failed for lack of file descriptors or disk space, the replica stayed offline until a restart.
+/// Regression: if a follower's truncation failed for lack of file descriptors or disk space, the
+/// replica stayed offline until a restart.
 #[test]
 fn a_truncation_without_descriptors_or_disk_space_leaves_the_log_unchanged() {
     let fixture = FaultyDiskFixture::new();
@@ -186,8 +189,8 @@ fn a_truncation_without_descriptors_or_disk_space_leaves_the_log_unchanged() {
     assert_eq!(append_many(&mut log, 1)[0].0, 3);
 }
 
-/// Regression: shortening a segment file failed on a full disk, but the next flush still marked the log as needing no recovery.
-/// After a restart, the truncated records were served again.
+/// Regression: shortening a segment file failed on a full disk, but the next flush still marked the
+/// log as needing no recovery. After a restart, the truncated records were served again.
 #[test]
 fn shortening_a_segment_file_is_retried_after_a_full_disk() {
     let fixture = FaultyDiskFixture::new();
@@ -207,8 +210,9 @@ fn shortening_a_segment_file_is_retried_after_a_full_disk() {
     assert_eq!(contents(&log), expected[..3]);
 }
 
-/// Regression: retention failed to remove a segment file, and retried later. Meanwhile the follower had emptied its log with `restart_at`,
-/// and the new segment had the same file name. The retry therefore deleted the new segment.
+/// Regression: retention failed to remove a segment file, and retried later. Meanwhile the follower
+/// had emptied its log with `restart_at`, and the new segment had the same file name. The retry
+/// therefore deleted the new segment.
 #[test]
 fn a_retried_segment_deletion_spares_a_new_segment_with_the_same_name() {
     let fixture = FaultyDiskFixture::new();
@@ -240,7 +244,8 @@ fn a_retried_segment_deletion_spares_a_new_segment_with_the_same_name() {
     assert_eq!(contents(&fixture.open_log()).len(), 3);
 }
 
-/// Regression: a data directory stayed online although every read from its disk failed, so clients retried their fetches forever.
+/// Regression: a data directory stayed online although every read from its disk failed, so clients
+/// retried their fetches forever.
 #[test]
 fn a_read_that_fails_takes_the_directory_offline() {
     let fixture = FaultyDiskFixture::new();
@@ -256,8 +261,8 @@ fn a_read_that_fails_takes_the_directory_offline() {
     assert!(fixture.bench.dir.failure().is_some());
 }
 
-/// Regression: a truncation found a corrupt batch while it rebuilt the producer state. That took the whole data directory offline, although
-/// only one partition was damaged.
+/// Regression: a truncation found a corrupt batch while it rebuilt the producer state. That took
+/// the whole data directory offline, although only one partition was damaged.
 #[test]
 fn damage_found_by_a_truncation_leaves_the_directory_online() {
     let fixture = FaultyDiskFixture::new();
@@ -297,7 +302,8 @@ fn a_log_closed_during_a_truncation_is_recovered_when_it_is_reopened() {
         !fixture.bench.dir.was_salvaged(key(0)),
         "nothing is damaged"
     );
-    // The log was closed before the truncation had finished. As after a crash, the truncated records may therefore have reappeared.
+    // The log was closed before the truncation had finished. As after a crash, the truncated
+    // records may therefore have reappeared.
     assert!(log.log_end() >= offset(3));
     expected.retain(|(at, _)| *at < log.log_end().get());
     expected.extend(append_many(&mut log, 3));

@@ -1,4 +1,5 @@
-//! Tests of flushes that overlap with writes, of slow flushes, and of the I/O thread creating, flushing or closing many logs together.
+//! Tests of flushes that overlap with writes, of slow flushes, and of the I/O thread creating,
+//! flushing or closing many logs together.
 
 use std::path::Path;
 use std::sync::mpsc::sync_channel;
@@ -21,8 +22,9 @@ fn recover_and_open_log(disk: &SimDisk, config: &Arc<LogConfig>) -> (Arc<Bench>,
     (Arc::new(bench), log)
 }
 
-/// One record is flushed while a second is being written. That flush must leave the file marked as unsynced. Otherwise the next flush
-/// would report both records as durable without a sync, and a power failure could lose an acknowledged record.
+/// One record is flushed while a second is being written. That flush must leave the file marked as
+/// unsynced. Otherwise the next flush would report both records as durable without a sync, and a
+/// power failure could lose an acknowledged record.
 #[test]
 fn a_write_that_overlaps_a_flush_is_synced_by_the_next() {
     let disk = SimDisk::new();
@@ -87,8 +89,9 @@ fn a_read_has_a_grace_period_before_the_disk_counts_as_hung() {
     assert_eq!([2, 5].map(age_after), [0, 3]);
 }
 
-/// On a saturated disk, a log can roll several times during one flush, and each roll queues jobs for the I/O thread. If that thread ran
-/// only one job between two flushes, the jobs would pile up until appends were refused or the disk was full.
+/// On a saturated disk, a log can roll several times during one flush, and each roll queues jobs
+/// for the I/O thread. If that thread ran only one job between two flushes, the jobs would pile up
+/// until appends were refused or the disk was full.
 #[test]
 fn after_a_slow_flush_the_queued_jobs_run_before_the_next_flush() {
     let disk = SimDisk::new();
@@ -98,7 +101,8 @@ fn after_a_slow_flush_the_queued_jobs_run_before_the_next_flush() {
     let clock = Arc::clone(&bench.clock);
     disk.during_next_sync(move || clock.advance(Duration::from_secs(1)));
     bench.dir.run_pending();
-    // More than five segments were sealed, yet there are only two flush events: one for the request above, and one for all the segments.
+    // More than five segments were sealed, yet there are only two flush events: one for the request
+    // above, and one for all the segments.
     let sealed = bench
         .files()
         .into_iter()
@@ -107,8 +111,8 @@ fn after_a_slow_flush_the_queued_jobs_run_before_the_next_flush() {
     assert_eq!(bench.events.of(key(0)).len(), 2);
 }
 
-/// A flush may run before a pending truncation has shortened the segment file. A power failure can then bring the truncated records back,
-/// and the leader epoch cache must still have their epochs.
+/// A flush may run before a pending truncation has shortened the segment file. A power failure can
+/// then bring the truncated records back, and the leader epoch cache must still have their epochs.
 #[test]
 fn a_flush_during_a_truncation_keeps_leader_epochs_consistent_with_records() {
     for seed in 0..200 {
@@ -132,7 +136,8 @@ fn a_flush_during_a_truncation_keeps_leader_epochs_consistent_with_records() {
     }
 }
 
-/// Creates a directory with `count` logs. Each has one flushed record, followed by an unflushed record of `bytes` bytes.
+/// Creates a directory with `count` logs. Each has one flushed record, followed by an unflushed
+/// record of `bytes` bytes.
 fn create_unflushed_logs(
     disk: &SimDisk,
     count: u32,
@@ -152,7 +157,8 @@ fn create_unflushed_logs(
     (Arc::new(bench), logs)
 }
 
-/// Simulates a power failure, runs recovery, and returns the log end offsets of the partitions `0..count`.
+/// Simulates a power failure, runs recovery, and returns the log end offsets of the partitions
+/// `0..count`.
 fn crash_and_read_log_ends(disk: &SimDisk, count: u32, seed: u64) -> Vec<i64> {
     disk.crash(seed);
     let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
@@ -168,7 +174,8 @@ fn crash_and_read_log_ends(disk: &SimDisk, count: u32, seed: u64) -> Vec<i64> {
     (0..count).map(end).collect()
 }
 
-/// Runs `work`, and returns how many asynchronous write-backs (`File::start_sync`) it started before its first blocking sync.
+/// Runs `work`, and returns how many asynchronous write-backs (`File::start_sync`) it started
+/// before its first blocking sync.
 fn count_write_backs_before_first_sync(disk: &SimDisk, work: impl FnOnce()) -> u64 {
     let same_disk = disk.clone();
     let (tell, counts) = sync_channel(1);
@@ -189,8 +196,9 @@ fn flushing_many_logs_starts_all_write_backs_and_then_syncs_each_log() {
     assert_eq!(crash_and_read_log_ends(&disk, 10, 1), [2; 10]);
 }
 
-/// The I/O thread flushes logs in groups of at most 64 logs or 16 MiB: it starts the write-back of all, and then syncs each one.
-/// The first sync may wait for the whole group's data, so with a larger group the disk could be mistaken for hung.
+/// The I/O thread flushes logs in groups of at most 64 logs or 16 MiB: it starts the write-back of
+/// all, and then syncs each one. The first sync may wait for the whole group's data, so with a
+/// larger group the disk could be mistaken for hung.
 #[test]
 fn timed_flushes_run_in_groups_of_limited_size() {
     for (count, bytes, in_first_group) in [(70, 1, 64), (20, 1_000_000, 16)] {
@@ -202,12 +210,14 @@ fn timed_flushes_run_in_groups_of_limited_size() {
     }
 }
 
-/// If a log were in the flush queue twice, two threads could flush it concurrently and overwrite each other's temporary files.
+/// If a log were in the flush queue twice, two threads could flush it concurrently and overwrite
+/// each other's temporary files.
 #[test]
 fn a_timed_flush_does_not_queue_a_waiting_log_twice() {
     let disk = SimDisk::new();
     let bench = start(Arc::new(disk.mount()), Path::new("/data")).unwrap();
-    // Use a 5 ms flush timer for the log, so that advancing the clock fires none of the data directory's other timers.
+    // Use a 5 ms flush timer for the log, so that advancing the clock fires none of the data
+    // directory's other timers.
     let mut config = LogConfig::default();
     config.flush.dirty_age = Duration::from_millis(5);
     let mut log = bench.create(key(0), &Arc::new(config)).unwrap();
@@ -224,8 +234,8 @@ fn a_timed_flush_does_not_queue_a_waiting_log_twice() {
         append_values(log, epoch(1), &["more"]);
         log.request_flush();
     };
-    // Run `write` in the middle of each of the next two syncs. The first sync belongs to the flush requested above, and the second to the
-    // flush that the timer starts.
+    // Run `write` in the middle of each of the next two syncs. The first sync belongs to the flush
+    // requested above, and the second to the flush that the timer starts.
     let same_disk = disk.clone();
     disk.during_next_sync(move || {
         write();
@@ -268,8 +278,9 @@ fn a_timed_flush_without_descriptors_is_retried_and_marks_the_log_clean() {
     }
 }
 
-/// Invariant S7: a failed sync takes the data directory offline and is never retried. A failure to start the asynchronous write-back before
-/// the sync has the same effect, even if the error looks temporary.
+/// Invariant S7: a failed sync takes the data directory offline and is never retried. A failure to
+/// start the asynchronous write-back before the sync has the same effect, even if the error looks
+/// temporary.
 #[test]
 fn one_sync_failure_fails_all_logs_that_are_flushed_together() {
     let faults: [fn(&SimDisk); 2] = [SimDisk::fail_next_start_of_sync, |disk| {
@@ -291,8 +302,9 @@ fn one_sync_failure_fails_all_logs_that_are_flushed_together() {
     }
 }
 
-/// Invariant S7: after one sync of the partition journal has failed, later syncs must fail too. Two flush threads may both sync the
-/// journal, and the kernel reports a write-back error only to the first thread.
+/// Invariant S7: after one sync of the partition journal has failed, later syncs must fail too. Two
+/// flush threads may both sync the journal, and the kernel reports a write-back error only to the
+/// first thread.
 #[test]
 fn a_journal_whose_sync_failed_never_reports_success() {
     let disk = SimDisk::new();
@@ -305,8 +317,8 @@ fn a_journal_whose_sync_failed_never_reports_success() {
     assert!(!journal.is_synced(number));
 }
 
-/// Checks durability (invariant S6) with real threads. The test blocks syncs while it queues its requests, so that the I/O thread finds
-/// many requests waiting and handles them together.
+/// Checks durability (invariant S6) with real threads. The test blocks syncs while it queues its
+/// requests, so that the I/O thread finds many requests waiting and handles them together.
 #[test]
 fn flushing_or_closing_many_logs_together_is_durable() {
     const LOG_COUNT: u32 = 100;

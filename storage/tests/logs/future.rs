@@ -1,4 +1,5 @@
-//! Tests of moving a log to another data directory. The log stays in use during the move, and a crash at any step must lose no records.
+//! Tests of moving a log to another data directory. The log stays in use during the move, and a
+//! crash at any step must lose no records.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use uuid::Uuid;
 
 use crate::support::*;
 
-/// The source and the destination data directory of a log move. Both are on the same simulated disk.
+/// The source and the destination data directory of a log move. Both are on the same simulated
+/// disk.
 struct SourceAndDestinationDirs {
     from: Bench,
     to: Bench,
@@ -38,8 +40,9 @@ impl SourceAndDestinationDirs {
         future.unwrap().unwrap()
     }
 
-    /// Closes `log`, copies the rest of it to `future`, deletes the original, and opens the log in the destination directory.
-    /// Returns `None` if a step fails, for example after a simulated power failure.
+    /// Closes `log`, copies the rest of it to `future`, deletes the original, and opens the log in
+    /// the destination directory. Returns `None` if a step fails, for example after a simulated
+    /// power failure.
     fn finish_move(&self, log: PartitionLog, future: FutureLog) -> Option<PartitionLog> {
         let view = log.view();
         let (sender, receiver) = std::sync::mpsc::sync_channel(1);
@@ -121,7 +124,8 @@ fn a_log_that_changes_during_a_move_keeps_its_records_and_state() {
         assert_eq!((log.log_start(), log.log_end()), bounds, "seed {seed}");
         assert_eq!(log.flushed_end(), bounds.1);
         assert_eq!(contents(&log), records, "seed {seed}");
-        // Skip this check if all records are deleted. Such a log may lose its producer state on any reopening, even without a move.
+        // Skip this check if all records are deleted. Such a log may lose its producer state on any
+        // reopening, even without a move.
         if bounds.0 < bounds.1 {
             assert_eq!(log.producers().encode(), producers, "seed {seed}");
         }
@@ -133,8 +137,8 @@ fn a_log_that_changes_during_a_move_keeps_its_records_and_state() {
     }
 }
 
-/// The cluster metadata assigns the log to the source directory until the move is complete. So if both directories have the log after a
-/// crash, the test reads the log in the source directory.
+/// The cluster metadata assigns the log to the source directory until the move is complete. So if
+/// both directories have the log after a crash, the test reads the log in the source directory.
 #[test]
 fn a_power_failure_at_any_step_of_a_move_loses_no_record() {
     let mut moved = 0;
@@ -207,7 +211,8 @@ fn a_moved_log_stays_marked_as_possibly_incomplete() {
     append_many(&mut log, 3);
     first_run.from.close(log);
     disk.kill();
-    // This file lists the logs that may have lost records. If the file is damaged, every log in the directory counts as listed.
+    // This file lists the logs that may have lost records. If the file is damaged, every log in the
+    // directory counts as listed.
     disk.plant(Path::new("/a/logs-in-doubt"), b"damaged".to_vec());
     let dirs = SourceAndDestinationDirs::start(&disk);
     dirs.from.recover(&config);

@@ -1,4 +1,5 @@
-//! Tests of importing a log from Apache Kafka. The imported log must have the same records, and ottla must never modify Kafka's files.
+//! Tests of importing a log from Apache Kafka. The imported log must have the same records, and
+//! ottla must never modify Kafka's files.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -20,7 +21,8 @@ use crate::support::{
     start,
 };
 
-/// The base offsets of the Kafka log's three segments. Each segment has three records, so the offsets 6 to 9 are a gap.
+/// The base offsets of the Kafka log's three segments. Each segment has three records, so the
+/// offsets 6 to 9 are a gap.
 const SEGMENT_BASE_OFFSETS: [u32; 3] = [0, 3, 10];
 
 struct ImportFixture {
@@ -115,7 +117,8 @@ fn only_sealed_synced_and_committed_segments_are_hard_linked() {
     }
 }
 
-/// The import must fill an offset gap with an empty batch. Otherwise a recovery scan would mistake the gap for the end of the log.
+/// The import must fill an offset gap with an empty batch. Otherwise a recovery scan would mistake
+/// the gap for the end of the log.
 #[test]
 fn records_after_an_offset_gap_survive_a_recovery_scan() {
     let site = ImportFixture::new();
@@ -165,9 +168,10 @@ fn a_truncation_leaves_kafkas_hard_linked_file_unchanged() {
     );
 }
 
-/// The log was imported from Kafka, and shares its segment files with Kafka through hard links. The first truncation must postpone
-/// shortening a file, because a reader is using it. The second truncation deletes that segment. The postponed shortening must then be
-/// skipped, because it would change Kafka's file.
+/// The log was imported from Kafka, and shares its segment files with Kafka through hard links. The
+/// first truncation must postpone shortening a file, because a reader is using it. The second
+/// truncation deletes that segment. The postponed shortening must then be skipped, because it would
+/// change Kafka's file.
 #[test]
 fn a_deferred_truncation_of_a_deleted_segment_leaves_kafkas_hard_link_unchanged() {
     let site = ImportFixture::new();
@@ -183,8 +187,9 @@ fn a_deferred_truncation_of_a_deleted_segment_leaves_kafkas_hard_link_unchanged(
     site.assert_kafka_files_unchanged();
 }
 
-/// An imported segment can be a hard link to Kafka's file, so recovery must copy it before ottla modifies it. The test simulates a crash
-/// during a truncation to the offset `end`, which leaves such a segment in need of a change:
+/// An imported segment can be a hard link to Kafka's file, so recovery must copy it before ottla
+/// modifies it. The test simulates a crash during a truncation to the offset `end`, which leaves
+/// such a segment in need of a change:
 /// - If `end` is 6, the segment is now the last one, so it receives appends.
 /// - If `end` is 4, the segment overlaps the next one, so it must be shortened.
 #[test]
@@ -246,12 +251,14 @@ fn preallocated_zeros_are_dropped_as_a_torn_tail() {
     assert_eq!(site.import().unwrap().torn_bytes, 100);
 }
 
-/// Restores a log from a backup that has batches below the log start offset, and an offset gap too large for one segment.
+/// Restores a log from a backup that has batches below the log start offset, and an offset gap too
+/// large for one segment.
 #[test]
 fn a_restored_log_keeps_its_start_offset_and_offset_gaps_after_recovery() {
     const OFFSET_BEYOND_31_BITS: u32 = 3_000_000_000;
-    // A repair replaces lost records with an empty batch, so a backup can contain both the records and an empty batch for the same
-    // offsets. The test obtains such a batch by importing a Kafka log that lacks offsets 6 to 9, because the import fills that gap.
+    // A repair replaces lost records with an empty batch, so a backup can contain both the records
+    // and an empty batch for the same offsets. The test obtains such a batch by importing a Kafka
+    // log that lacks offsets 6 to 9, because the import fills that gap.
     let imported = ImportFixture::new();
     imported.import().unwrap();
     let filler = fs::read(imported.segment_path("data/orders-0", 6)).unwrap();

@@ -1,4 +1,5 @@
-//! Tests of the log and the data directory, mostly on a simulated disk that can fail and lose unsynced writes.
+//! Tests of the log and the data directory, mostly on a simulated disk that can fail and lose
+//! unsynced writes.
 
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 #![allow(

@@ -28,7 +28,8 @@ fn operation_strategy() -> impl Strategy<Value = LogOperation> {
     ]
 }
 
-/// The expected state of the log: its start offset, and for each batch the base offset, the leader epoch and the record values.
+/// The expected state of the log: its start offset, and for each batch the base offset, the leader
+/// epoch and the record values.
 #[derive(Debug, Default)]
 struct ExpectedLog {
     start: i64,
@@ -49,8 +50,9 @@ impl ExpectedLog {
             .collect()
     }
 
-    /// The expected end offset of the leader epoch `epoch` (invariant R6, KIP-101). That is the base offset of the first batch with a later
-    /// epoch, or the log end offset if there is no such batch.
+    /// The expected end offset of the leader epoch `epoch` (invariant R6, KIP-101). That is the
+    /// base offset of the first batch with a later epoch, or the log end offset if there is no such
+    /// batch.
     fn epoch_end_offset(&self, epoch: u16, latest: u16) -> i64 {
         let later = self.batches.iter().find(|(_, of, _)| *of > epoch);
         match later {

@@ -1,4 +1,5 @@
-//! Tests of a data directory whose logs outnumber its open file limit: which files it closes, and how that affects reads and writes.
+//! Tests of a data directory whose logs outnumber its open file limit: which files it closes, and
+//! how that affects reads and writes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use crate::support::*;
 
 const OPEN_FILES_MAX: usize = 6;
 
-/// A data directory that is limited to [`OPEN_FILES_MAX`] open files. `others` holds twice that many logs, with one flushed record each.
+/// A data directory that is limited to [`OPEN_FILES_MAX`] open files. `others` holds twice that
+/// many logs, with one flushed record each.
 struct DirAtOpenFileLimit {
     bench: Bench,
     others: Vec<PartitionLog>,
@@ -44,7 +46,8 @@ impl DirAtOpenFileLimit {
         Self::new(Arc::new(disk.mount()), Path::new("/data"))
     }
 
-    /// Reads every log in `others` twice. Opening their files makes the directory close the idle files of the log under test.
+    /// Reads every log in `others` twice. Opening their files makes the directory close the idle
+    /// files of the log under test.
     fn evict_idle_files(&self) {
         for log in self.others.iter().chain(&self.others) {
             assert_eq!(contents(log).len(), 1);
@@ -52,7 +55,8 @@ impl DirAtOpenFileLimit {
     }
 }
 
-/// Counts the file descriptors of this process that refer to segment files in `dir` or its subdirectories.
+/// Counts the file descriptors of this process that refer to segment files in `dir` or its
+/// subdirectories.
 fn count_open_segment_files(dir: &Path) -> usize {
     let dir = dir.canonicalize().unwrap();
     let all = std::fs::read_dir("/proc/self/fd").unwrap();
@@ -61,7 +65,8 @@ fn count_open_segment_files(dir: &Path) -> usize {
         .count()
 }
 
-/// Reads one batch at each offset of the log. Returns each read's `FileRange`, with a copy of its bytes for later comparison.
+/// Reads one batch at each offset of the log. Returns each read's `FileRange`, with a copy of its
+/// bytes for later comparison.
 fn read_range_at_each_offset(log: &PartitionLog) -> Vec<(FileRange, Vec<u8>)> {
     let view = log.view();
     let hold = |at| {
@@ -121,7 +126,8 @@ fn an_unsynced_file_stays_open_so_that_a_sync_error_is_detected() {
     disk.spend_descriptors(true);
     assert_eq!(contents(&log), written);
     disk.spend_descriptors(false);
-    // The directory could not close the unsynced file during `evict_idle_files`, and requested a flush instead. Make that flush fail.
+    // The directory could not close the unsynced file during `evict_idle_files`, and requested a
+    // flush instead. Make that flush fail.
     disk.fail_next_syncs(1);
     crowd.bench.dir.run_pending();
     assert!(crowd.bench.dir.failure().is_some());
@@ -143,7 +149,8 @@ fn at_the_open_file_limit_appends_to_closed_files_fail_until_a_flush() {
         late.append_as_follower(&records, arrival().now),
         Err(FollowerAppendError::Write(WriteError::OutOfResources))
     ));
-    // At the limit, a log whose file is already open can still append without a pause, and any log can still be read.
+    // At the limit, a log whose file is already open can still append without a pause, and any log
+    // can still be read.
     assert_eq!(busy[0].view().write_pause(1), Duration::ZERO);
     append_many(&mut busy[0], 1);
     assert_eq!(contents(&waiting[1]).len(), 1);
@@ -192,7 +199,8 @@ fn a_segment_file_replaced_while_closed_counts_as_damaged() {
     assert!(view.is_suspect());
 }
 
-/// Invariant S5: the bytes of a `FileRange` do not change, even if its file is closed and then renamed or deleted.
+/// Invariant S5: the bytes of a `FileRange` do not change, even if its file is closed and then
+/// renamed or deleted.
 #[test]
 fn file_ranges_stay_readable_after_their_closed_file_is_replaced_or_deleted() {
     type LogOperation = fn(PartitionLog, &Bench) -> Option<PartitionLog>;
@@ -267,8 +275,8 @@ fn file_ranges_stay_readable_after_their_closed_file_is_replaced_or_deleted() {
 
 const FIRST_SEGMENT_PATH: &str = "/data/orders-0/00000000000000000000.log";
 
-/// Returns a log that was truncated to its first batch, and a `FileRange` read before the truncation. Holding that range delays the
-/// shortening of the segment file.
+/// Returns a log that was truncated to its first batch, and a `FileRange` read before the
+/// truncation. Holding that range delays the shortening of the segment file.
 fn truncated_log_with_reader(crowd: &DirAtOpenFileLimit) -> (PartitionLog, FileRange) {
     let mut log = crowd.bench.create(key(0), &small_config()).unwrap();
     append_many(&mut log, 3);
@@ -335,8 +343,8 @@ fn a_file_lost_during_a_truncation_leaves_the_directory_online() {
     assert!(log.view().is_suspect());
 }
 
-/// A log must not hold a file descriptor while its truncation is queued for the I/O thread. Otherwise many queued truncations would use up
-/// the descriptors that they need to finish.
+/// A log must not hold a file descriptor while its truncation is queued for the I/O thread.
+/// Otherwise many queued truncations would use up the descriptors that they need to finish.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn truncating_many_logs_stays_within_the_open_file_limit() {
@@ -407,17 +415,19 @@ fn a_small_log_gets_no_index_or_snapshot_files_if_its_directory_has_many_logs() 
     let bench = start();
     assert_eq!(bench.files(), files);
     let mut log = bench.create(key(0), &config).unwrap();
-    // Send sequence number 1 again. It is deduplicated even without a snapshot: recovery has rebuilt the producer state from the batches.
+    // Send sequence number 1 again. It is deduplicated even without a snapshot: recovery has
+    // rebuilt the producer state from the batches.
     send(&mut log, 1);
     assert_eq!(log.log_end(), offset(2));
-    // Once records are deleted, the producer state cannot be rebuilt from the batches, so closing the log must write a snapshot.
+    // Once records are deleted, the producer state cannot be rebuilt from the batches, so closing
+    // the log must write a snapshot.
     log.advance_log_start(offset(2));
     bench.close(log);
     assert!(bench.files().iter().any(|name| name.ends_with(".snapshot")));
 }
 
-/// Regression: a fetch response to a stalled client referred to the files of many deleted logs. Each file stayed open, which left no file
-/// descriptors for appends.
+/// Regression: a fetch response to a stalled client referred to the files of many deleted logs.
+/// Each file stayed open, which left no file descriptors for appends.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn readers_of_deleted_logs_do_not_exhaust_the_file_descriptors() {
@@ -444,7 +454,8 @@ fn readers_of_deleted_logs_do_not_exhaust_the_file_descriptors() {
     }
 }
 
-/// Regression: a pending flush timer kept a log's segment files open for a minute after the log was no longer in use.
+/// Regression: a pending flush timer kept a log's segment files open for a minute after the log was
+/// no longer in use.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn a_closed_log_holds_no_descriptor() {

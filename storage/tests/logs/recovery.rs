@@ -1,4 +1,5 @@
-//! Tests of opening a log after a crash, with truncated files, missing indexes, damage and leftover files.
+//! Tests of opening a log after a crash, with truncated files, missing indexes, damage and leftover
+//! files.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,8 +18,8 @@ fn path_in_log_dir(name: &str) -> PathBuf {
     Path::new(DATA_DIR).join(format!("{TOPIC}-0")).join(name)
 }
 
-/// Invariant S6: a crash may lose any part of the last segment's unsynced tail. The recovered log must be a prefix of the appended records,
-/// and must include all flushed records.
+/// Invariant S6: a crash may lose any part of the last segment's unsynced tail. The recovered log
+/// must be a prefix of the appended records, and must include all flushed records.
 #[test]
 fn recovery_keeps_flushed_records_wherever_the_unsynced_tail_is_torn() {
     let disk = SimDisk::new();
@@ -80,10 +81,11 @@ fn recovery_keeps_flushed_records_wherever_the_unsynced_tail_is_torn() {
     }
 }
 
-/// If recovery cuts off a log's tail, the log may lack acknowledged records. `is_in_doubt` must report this, even after another restart.
+/// If recovery cuts off a log's tail, the log may lack acknowledged records. `is_in_doubt` must
+/// report this, even after another restart.
 ///
-/// Regression: recovery mistook a damaged last record for an unfinished write. The replica then counted as complete, and became the leader
-/// without being compared with other replicas.
+/// Regression: recovery mistook a damaged last record for an unfinished write. The replica then
+/// counted as complete, and became the leader without being compared with other replicas.
 #[test]
 fn a_log_with_a_damaged_tail_stays_marked_as_possibly_incomplete() {
     type Corruption = fn(&mut Vec<u8>, usize);
@@ -106,8 +108,8 @@ fn a_log_with_a_damaged_tail_stays_marked_as_possibly_incomplete() {
     append_many(&mut log, 1);
     flush(&mut log);
     disk.kill();
-    // Put back the older journal file, which has an earlier recovery point. A power failure can have the same effect, because the
-    // journal's later records were not synced.
+    // Put back the older journal file, which has an earlier recovery point. A power failure can
+    // have the same effect, because the journal's later records were not synced.
     disk.plant(&journal, outdated);
 
     let is_in_doubt = |disk: &SimDisk| {
@@ -141,7 +143,8 @@ fn a_log_with_a_damaged_tail_stays_marked_as_possibly_incomplete() {
     assert_eq!(unnoticed, [""; 0]);
 }
 
-/// Invariant S8: indexes and producer snapshots are derived from the segments, so losing them changes no result of a read or a lookup.
+/// Invariant S8: indexes and producer snapshots are derived from the segments, so losing them
+/// changes no result of a read or a lookup.
 #[test]
 fn losing_indexes_or_producer_snapshots_changes_no_query_result() {
     let disk = SimDisk::new();
@@ -230,7 +233,8 @@ fn encode_producer_snapshot(count: i32) -> Vec<u8> {
         // Epoch, last sequence, last offset, offset delta.
         body.extend([0; 2 + 4 + 8 + 4]);
         body.extend(1_000_000_i64.to_be_bytes());
-        // The coordinator epoch and the first offset of the open transaction. Both are -1, which means none.
+        // The coordinator epoch and the first offset of the open transaction. Both are -1, which
+        // means none.
         body.extend([0xff; 4 + 8]);
     }
     let mut bytes = vec![0, 1];
@@ -239,8 +243,9 @@ fn encode_producer_snapshot(count: i32) -> Vec<u8> {
     bytes
 }
 
-/// Regression: a log whose producer snapshot exceeded 64 MiB could not be opened. With 17 new producers per second, a snapshot reaches that
-/// size in a day. The test also checks that a damaged snapshot of that size is skipped.
+/// Regression: a log whose producer snapshot exceeded 64 MiB could not be opened. With 17 new
+/// producers per second, a snapshot reaches that size in a day. The test also checks that a damaged
+/// snapshot of that size is skipped.
 #[test]
 fn a_producer_snapshot_larger_than_64_mib_is_loaded() {
     let disk = SimDisk::new();
@@ -272,7 +277,8 @@ fn a_producer_snapshot_larger_than_64_mib_is_loaded() {
     }
 }
 
-/// Regression: each clean shutdown wrote a full producer snapshot, and the snapshots of earlier shutdowns were never removed.
+/// Regression: each clean shutdown wrote a full producer snapshot, and the snapshots of earlier
+/// shutdowns were never removed.
 #[test]
 fn old_producer_snapshots_are_removed() {
     let disk = SimDisk::new();
@@ -327,7 +333,8 @@ fn opening_a_log_installs_swap_files_and_removes_temporary_files() {
     assert!(!bench.files().iter().any(odd));
 }
 
-/// Recovery must not truncate the log at a damaged record that had been synced. Otherwise new records would reuse acknowledged offsets.
+/// Recovery must not truncate the log at a damaged record that had been synced. Otherwise new
+/// records would reuse acknowledged offsets.
 #[test]
 fn recovery_reports_damaged_synced_records_as_lost_instead_of_truncating() {
     let disk = SimDisk::new();
@@ -408,8 +415,8 @@ fn a_log_keeps_its_records_wherever_the_journal_is_truncated() {
     }
 }
 
-/// Even a cleanly closed log gets a recovery scan if its active segment no longer has the size that was recorded at closing.
-/// That can happen if an operator has copied only some of the files.
+/// Even a cleanly closed log gets a recovery scan if its active segment no longer has the size that
+/// was recorded at closing. That can happen if an operator has copied only some of the files.
 #[test]
 fn a_cleanly_closed_log_gets_a_recovery_scan_if_its_segment_file_has_grown() {
     let disk = SimDisk::new();
@@ -435,7 +442,8 @@ fn a_cleanly_closed_log_gets_a_recovery_scan_if_its_segment_file_has_grown() {
 
 const EPOCH_CHECKPOINT_FILE: &str = "leader-epoch-checkpoint";
 
-/// Appends 17 records in each of the leader epochs 1 to 3, so that the epoch changes in mid-segment. Calls `each` after every append.
+/// Appends 17 records in each of the leader epochs 1 to 3, so that the epoch changes in
+/// mid-segment. Calls `each` after every append.
 fn append_in_three_epochs(log: &mut PartitionLog, mut each: impl FnMut(&mut PartitionLog)) {
     for leader in 1..=3 {
         for _ in 0..17 {
@@ -445,15 +453,17 @@ fn append_in_three_epochs(log: &mut PartitionLog, mut each: impl FnMut(&mut Part
     }
 }
 
-/// The end offsets of the leader epochs 0 to 4. Followers use them to decide where to truncate, so recovery must not change them.
+/// The end offsets of the leader epochs 0 to 4. Followers use them to decide where to truncate, so
+/// recovery must not change them.
 fn epoch_end_offsets(log: &PartitionLog) -> Vec<Option<EpochEnd>> {
     let ends = 0..5;
     ends.map(|leader| log.view().end_offset_for(epoch(leader)))
         .collect()
 }
 
-/// Regression (invariant R6): a recovery scan that began in the middle of an older leader epoch recorded that point as the epoch's start
-/// offset. The previous epoch then seemed to end too late, so a follower with diverging records was not told to truncate.
+/// Regression (invariant R6): a recovery scan that began in the middle of an older leader epoch
+/// recorded that point as the epoch's start offset. The previous epoch then seemed to end too late,
+/// so a follower with diverging records was not told to truncate.
 #[test]
 fn a_recovery_scan_keeps_the_start_offsets_of_leader_epochs() {
     let disk = SimDisk::new();
@@ -479,7 +489,8 @@ fn a_recovery_scan_keeps_the_start_offsets_of_leader_epochs() {
     });
 }
 
-/// Invariants S8 and R6: if `leader-epoch-checkpoint` is missing or damaged, the log rebuilds its leader epochs from the batch headers.
+/// Invariants S8 and R6: if `leader-epoch-checkpoint` is missing or damaged, the log rebuilds its
+/// leader epochs from the batch headers.
 #[test]
 fn a_lost_leader_epoch_checkpoint_is_rebuilt_from_the_batches() {
     let disk = SimDisk::new();
@@ -518,7 +529,8 @@ fn a_lost_leader_epoch_checkpoint_is_rebuilt_from_the_batches() {
     }
 }
 
-/// KAFKA-16541: a power failure must not leave a half-written checkpoint, with missing or wrong epochs below the recovery point.
+/// KAFKA-16541: a power failure must not leave a half-written checkpoint, with missing or wrong
+/// epochs below the recovery point.
 #[test]
 fn the_leader_epoch_checkpoint_is_replaced_atomically() {
     let config = small_config();
@@ -558,8 +570,8 @@ fn the_leader_epoch_checkpoint_is_replaced_atomically() {
     );
 }
 
-/// KAFKA-6264: an older release or another broker may have written a segment with offsets more than 2^31 above its base offset. The index
-/// cannot hold such offsets, but the log must still open.
+/// KAFKA-6264: an older release or another broker may have written a segment with offsets more than
+/// 2^31 above its base offset. The index cannot hold such offsets, but the log must still open.
 #[test]
 fn a_segment_with_offsets_beyond_31_bits_opens() {
     let disk = SimDisk::new();
@@ -595,8 +607,9 @@ fn a_segment_with_offsets_beyond_31_bits_opens() {
     }
 }
 
-/// Recovery assumes that all records below the recovery point were synced. If the recovery point advanced without a sync, recovery after a
-/// power failure would report unsynced records as lost to damage, or accept torn records without checking them.
+/// Recovery assumes that all records below the recovery point were synced. If the recovery point
+/// advanced without a sync, recovery after a power failure would report unsynced records as lost to
+/// damage, or accept torn records without checking them.
 #[test]
 fn only_a_flush_moves_the_recovery_point() {
     let disk = SimDisk::new();
@@ -607,7 +620,8 @@ fn only_a_flush_moves_the_recovery_point() {
     log.request_flush();
     bench.dir.run_pending();
     append_many(&mut log, 3);
-    // Advancing the log start offset also stores the recovery point, which must not include the three unflushed records.
+    // Advancing the log start offset also stores the recovery point, which must not include the
+    // three unflushed records.
     log.advance_log_start(offset(1));
     let state = bench.dir.log(key(0)).unwrap();
     assert!(state.recovery_point <= offset(3), "{state:?}");
@@ -618,7 +632,8 @@ fn only_a_flush_moves_the_recovery_point() {
     assert!(log.log_end() >= offset(3));
 }
 
-/// KIP-516: a directory with the right name may hold the log of an earlier topic with that name, or files that an operator copied there.
+/// KIP-516: a directory with the right name may hold the log of an earlier topic with that name, or
+/// files that an operator copied there.
 #[test]
 fn a_log_with_another_topic_id_is_refused() {
     for is_clean in [true, false] {

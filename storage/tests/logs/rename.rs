@@ -1,5 +1,5 @@
-//! Tests of two logs with the same topic name and partition, as after a topic is recreated. Only one of them can be open at a time.
-//! Opening one renames the other's directory, to free the name.
+//! Tests of two logs with the same topic name and partition, as after a topic is recreated. Only
+//! one of them can be open at a time. Opening one renames the other's directory, to free the name.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,8 +20,8 @@ fn recreated_topic_key() -> LogKey {
     }
 }
 
-/// Invariant S11: a crash while a log's directory is renamed loses no record. To cause renames, the test alternately opens two logs that
-/// need the same directory name.
+/// Invariant S11: a crash while a log's directory is renamed loses no record. To cause renames, the
+/// test alternately opens two logs that need the same directory name.
 #[test]
 fn a_closed_log_survives_a_crash_at_any_step_of_renaming_its_directory() {
     let config = small_config();

@@ -55,7 +55,8 @@ fn segment_names_and_sizes(bench: &Bench) -> Vec<(String, u64)> {
     files.map(|name| (name.clone(), size(&name))).collect()
 }
 
-/// The name and size of the empty segment file that remains when all records have expired. The file is named after the log end offset.
+/// The name and size of the empty segment file that remains when all records have expired. The file
+/// is named after the log end offset.
 fn empty_segment_name_and_size(end: u32) -> (String, u64) {
     (format!("{end:020}.log"), 0)
 }
@@ -131,7 +132,8 @@ fn size_retention_empties_a_log_only_with_a_limit_of_zero() {
     }
 }
 
-/// Regression: retention applied only to open logs. A restart opens no logs, so the records of an unused partition never expired.
+/// Regression: retention applied only to open logs. A restart opens no logs, so the records of an
+/// unused partition never expired.
 #[test]
 fn retention_applies_to_closed_logs() {
     for is_killed in [false, true] {
@@ -188,8 +190,9 @@ fn retention_applies_to_closed_logs() {
     }
 }
 
-/// Regression: once all records of a log had expired, only the partition journal stored the log end offset. If the journal was lost, the
-/// log restarted at offset 0, below the offsets that consumers had committed.
+/// Regression: once all records of a log had expired, only the partition journal stored the log end
+/// offset. If the journal was lost, the log restarted at offset 0, below the offsets that consumers
+/// had committed.
 #[test]
 fn a_fully_expired_log_keeps_its_end_offset_without_the_journal() {
     let config = config_with_retention(retention_by_age(Duration::from_secs(100)));
@@ -222,8 +225,9 @@ fn a_fully_expired_log_keeps_its_end_offset_without_the_journal() {
         let bench = start(Arc::new(fs), Path::new(DATA_DIR)).unwrap();
         bench.recover(&config);
         let mut log = bench.create(key(0), &config).unwrap();
-        // If `restart_at` has emptied the log (`is_begun_anew`), its files look as if the crash had destroyed the first segments. Recovery
-        // then reports the offsets below 30 as lost. If retention has emptied the log, recovery knows that they were deleted, and starts it
+        // If `restart_at` has emptied the log (`is_begun_anew`), its files look as if the crash had
+        // destroyed the first segments. Recovery then reports the offsets below 30 as lost. If
+        // retention has emptied the log, recovery knows that they were deleted, and starts it
         // at 30.
         let start = offset(if is_begun_anew { 0 } else { 30 });
         assert_eq!((log.log_start(), log.log_end()), (start, offset(30)));
@@ -245,7 +249,8 @@ fn a_failed_retention_check_is_retried() {
         log.note_high_watermark(offset(30));
         bench.settle();
         bench.close(log);
-        // Damage the indexes, so that retention must open each segment file and read the timestamps from the batches.
+        // Damage the indexes, so that retention must open each segment file and read the timestamps
+        // from the batches.
         let dir = Path::new(DATA_DIR).join(format!("{TOPIC}-0"));
         for name in bench.files() {
             if name.ends_with("index") {
@@ -269,9 +274,10 @@ fn a_failed_retention_check_is_retried() {
     assert!((5..40).contains(&refused), "{refused} looks met it");
 }
 
-/// Regression (invariant S6): retention removed the active segment before that segment was synced. Records in the next segment were then
-/// flushed. After a power failure, part of the removed segment reappeared. Recovery found an offset gap between the two segments, and
-/// discarded the flushed records.
+/// Regression (invariant S6): retention removed the active segment before that segment was synced.
+/// Records in the next segment were then flushed. After a power failure, part of the removed
+/// segment reappeared. Recovery found an offset gap between the two segments, and discarded the
+/// flushed records.
 #[test]
 fn flushed_records_survive_a_power_failure_if_the_previous_segment_expired_unsynced() {
     let config = config_with_retention(retention_by_age(Duration::from_secs(100)));

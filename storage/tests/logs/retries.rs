@@ -1,4 +1,5 @@
-//! Tests that a log deduplicates a retry of any of a producer's last five batches, although a producer snapshot stores only the last batch.
+//! Tests that a log deduplicates a retry of any of a producer's last five batches, although a
+//! producer snapshot stores only the last batch.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -37,8 +38,8 @@ fn send_numbered_batch(
     append(log, epoch(1), batch).map(|(prepared, _)| prepared)
 }
 
-/// Appends seven batches from `PRODUCER_ID`, interleaved with other batches and spread over several segments. Returns the base offsets of
-/// the seven batches.
+/// Appends seven batches from `PRODUCER_ID`, interleaved with other batches and spread over several
+/// segments. Returns the base offsets of the seven batches.
 fn write_seven_batches(bench: &Bench, log: &mut PartitionLog) -> Vec<i64> {
     let mut offsets = Vec::new();
     for number in 0..7 {
@@ -51,8 +52,8 @@ fn write_seven_batches(bench: &Bench, log: &mut PartitionLog) -> Vec<i64> {
     offsets
 }
 
-/// Sends batch number `number` of `PRODUCER_ID` again. Returns the original batch's base offset if the log detects the duplicate, or `None`
-/// if the log rejects the sequence number as out of order.
+/// Sends batch number `number` of `PRODUCER_ID` again. Returns the original batch's base offset if
+/// the log detects the duplicate, or `None` if the log rejects the sequence number as out of order.
 fn retry_numbered_batch(log: &mut PartitionLog, number: i32) -> Option<i64> {
     match send_numbered_batch(log, PRODUCER_ID, number) {
         Ok(Prepared::Duplicate { at }) => Some(at.base_offset.get()),
@@ -73,8 +74,9 @@ fn assert_last_five_are_deduplicated(log: &mut PartitionLog, offsets: &[i64]) {
     }
 }
 
-/// Regression: after a restart, only a retry of a producer's last batch was recognised. Earlier batches were rejected as out of order, so
-/// the client bumped its producer epoch and wrote them again as duplicates.
+/// Regression: after a restart, only a retry of a producer's last batch was recognised. Earlier
+/// batches were rejected as out of order, so the client bumped its producer epoch and wrote them
+/// again as duplicates.
 #[test]
 fn retries_of_the_last_five_batches_are_recognised_after_a_close_or_a_kill() {
     let disk = SimDisk::new();
@@ -125,8 +127,9 @@ fn the_duplicate_search_stops_at_the_log_start() {
     assert_eq!(retry_numbered_batch(&mut log, 4), Some(offsets[4]));
 }
 
-/// Invariant X3: a local producer's batch is never treated as a retry of a batch that a mirror copied from another cluster. The two
-/// clusters may have assigned the same producer id to different producers.
+/// Invariant X3: a local producer's batch is never treated as a retry of a batch that a mirror
+/// copied from another cluster. The two clusters may have assigned the same producer id to
+/// different producers.
 #[test]
 fn x3_the_duplicate_search_ignores_mirrored_batches() {
     let (bench, mut log) = start_and_open_log(&SimDisk::new());
@@ -150,8 +153,9 @@ fn append_and_check_if_duplicate(log: &mut PartitionLog, batch: &[u8]) -> bool {
     matches!(prepared, Prepared::Duplicate { .. })
 }
 
-/// Regression: a producer's state expired based on its record timestamps instead of the time of the append. A batch with old timestamps was
-/// therefore stored twice if an expiry check ran between the first attempt and the retry.
+/// Regression: a producer's state expired based on its record timestamps instead of the time of the
+/// append. A batch with old timestamps was therefore stored twice if an expiry check ran between
+/// the first attempt and the retry.
 #[test]
 fn producer_state_expires_by_append_time_not_by_record_timestamp() {
     let now = arrival().now.saturating_add(3 * DAY);
@@ -184,8 +188,8 @@ fn producer_state_expires_by_append_time_not_by_record_timestamp() {
     }
 }
 
-/// After a restart, a producer's last activity is estimated from file modification times. Simulated files have no modification time, so
-/// this test uses real files.
+/// After a restart, a producer's last activity is estimated from file modification times. Simulated
+/// files have no modification time, so this test uses real files.
 #[test]
 fn a_retry_with_old_timestamps_is_recognised_for_an_hour_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();

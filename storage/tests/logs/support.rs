@@ -1,4 +1,5 @@
-//! Helpers for the log tests: a manual clock, an event recorder, batch builders, and a data directory whose I/O jobs the test runs itself.
+//! Helpers for the log tests: a manual clock, an event recorder, batch builders, and a data
+//! directory whose I/O jobs the test runs itself.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -26,7 +27,8 @@ pub const TOPIC: &str = "orders";
 #[derive(Debug, Default)]
 pub struct TestClock {
     millis: Mutex<u64>,
-    /// How far `Clock::confirmed` lags behind `Clock::wall`. If this is `None`, `confirmed` returns `WallMillis::MAX`.
+    /// How far `Clock::confirmed` lags behind `Clock::wall`. If this is `None`, `confirmed` returns
+    /// `WallMillis::MAX`.
     pub lag: Mutex<Option<Duration>>,
 }
 
@@ -83,8 +85,8 @@ impl EventRecorder {
     }
 }
 
-/// A data directory under test, with its clock, event recorder and file system. By default the directory has no I/O thread, so the test
-/// runs queued jobs with `dir.run_pending()`.
+/// A data directory under test, with its clock, event recorder and file system. By default the
+/// directory has no I/O thread, so the test runs queued jobs with `dir.run_pending()`.
 pub struct Bench {
     pub dir: LogDir,
     pub clock: Arc<TestClock>,
@@ -158,17 +160,19 @@ impl Bench {
         self.dir.run_pending();
     }
 
-    /// Lets the directory idle for just over a minute and runs the jobs that become due. Unless the disk fails, these jobs flush unsynced
-    /// writes and mark idle logs as clean.
+    /// Lets the directory idle for just over a minute and runs the jobs that become due. Unless the
+    /// disk fails, these jobs flush unsynced writes and mark idle logs as clean.
     pub fn settle(&self) {
-        // Run the queued jobs before advancing the clock, because a real I/O thread would have run them at once.
+        // Run the queued jobs before advancing the clock, because a real I/O thread would have run
+        // them at once.
         self.dir.run_pending();
         self.clock.advance(Duration::from_secs(61));
         self.dir.run_pending();
     }
 }
 
-/// A log configuration with an index interval of 150 bytes, and with 1,000-byte segments so that a few appends cause a roll.
+/// A log configuration with an index interval of 150 bytes, and with 1,000-byte segments so that a
+/// few appends cause a roll.
 pub fn small_config() -> Arc<LogConfig> {
     let segment = SegmentConfig {
         bytes: 1000,
@@ -204,7 +208,8 @@ pub fn producer_batch(id: i64, sequence: i32, values: &[&str], timestamp: i64) -
     build_batch(BatchBuilder::new().producer(stamp), values, timestamp)
 }
 
-/// Builds a batch that already has its base offset and leader epoch, as a follower receives it from the leader.
+/// Builds a batch that already has its base offset and leader epoch, as a follower receives it from
+/// the leader.
 pub fn replicated_batch(base: Offset, epoch: LeaderEpoch, values: &[&str]) -> Vec<u8> {
     build_batch(
         BatchBuilder::new().base_offset(base).leader_epoch(epoch),
@@ -234,8 +239,8 @@ pub fn arrival() -> Arrival {
     }
 }
 
-/// Appends one client batch as the partition leader. `leader` is the leader epoch. A transactional batch is treated as already verified
-/// with the transaction coordinator.
+/// Appends one client batch as the partition leader. `leader` is the leader epoch. A transactional
+/// batch is treated as already verified with the transaction coordinator.
 pub fn append(
     log: &mut PartitionLog,
     leader: LeaderEpoch,
@@ -282,7 +287,8 @@ pub fn read_limits(bytes_max: u64) -> ReadLimits {
     }
 }
 
-/// Appends `count` batches of one record each, with the values "value 0", "value 1" and so on. Returns each record's offset and value.
+/// Appends `count` batches of one record each, with the values "value 0", "value 1" and so on.
+/// Returns each record's offset and value.
 pub fn append_many(log: &mut PartitionLog, count: u32) -> Vec<(i64, String)> {
     let first = log.log_end().get();
     let values: Vec<_> = (0..count).map(|i| format!("value {i}")).collect();

@@ -1,4 +1,5 @@
-//! Tests of transactions in a log: which batches a leader rejects, and which records `read_committed` consumers see.
+//! Tests of transactions in a log: which batches a leader rejects, and which records
+//! `read_committed` consumers see.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,13 +24,15 @@ use crate::support::*;
 /// A batch that a test appends for a producer: records, or a transaction marker.
 #[derive(Clone, Copy, Debug)]
 enum TestBatch {
-    /// A transactional batch. The first three fields are the producer epoch, the base sequence and the transaction protocol version.
-    /// The last is the log end offset when the leader asked the coordinator to verify the transaction, or `None` if it never asked.
+    /// A transactional batch. The first three fields are the producer epoch, the base sequence and
+    /// the transaction protocol version. The last is the log end offset when the leader asked the
+    /// coordinator to verify the transaction, or `None` if it never asked.
     Data(i16, i32, TxnVersion, Option<u32>),
-    /// An idempotent batch outside any transaction. The fields are the producer epoch and the base sequence.
+    /// An idempotent batch outside any transaction. The fields are the producer epoch and the base
+    /// sequence.
     Plain(i16, i32),
-    /// A transaction marker. The fields are the producer epoch, the coordinator epoch, the transaction protocol version, and true for a
-    /// commit or false for an abort.
+    /// A transaction marker. The fields are the producer epoch, the coordinator epoch, the
+    /// transaction protocol version, and true for a commit or false for an abort.
     Marker(i16, i32, TxnVersion, bool),
 }
 
@@ -84,12 +87,14 @@ fn append_batch(
     append_as(log, epoch(1), bytes, origin, txn).map(|(prepared, _)| prepared)
 }
 
-/// Invariant C4: a fenced producer cannot append. The table also covers sequence numbers, unverified transactions and stale coordinators.
+/// Invariant C4: a fenced producer cannot append. The table also covers sequence numbers,
+/// unverified transactions and stale coordinators.
 #[test]
 fn c4_a_leader_validates_transactional_batches_and_markers() {
     use TestBatch::{Data, Marker, Plain};
     let begun = Data(5, 0, V1, Some(0));
-    // Each row lists batches to append in order, and the expected outcome of the last append. The earlier appends must succeed.
+    // Each row lists batches to append in order, and the expected outcome of the last append. The
+    // earlier appends must succeed.
     #[rustfmt::skip]
     let table: &[(&[TestBatch], &str)] = &[
         (&[begun], "appended"),
@@ -104,14 +109,16 @@ fn c4_a_leader_validates_transactional_batches_and_markers() {
         (&[begun, Data(6, 1, V1, Some(1))], "out of order"),
         (&[begun, Plain(5, 1)], "outside of its transaction"),
         (&[Data(5, i32::MAX, V1, Some(0)), Data(5, 0, V1, None)], "appended"),
-        // With transaction protocol version 1, a batch that begins a transaction must have been verified after the latest marker.
+        // With transaction protocol version 1, a batch that begins a transaction must have been
+        // verified after the latest marker.
         (&[Marker(5, 0, V1, false), Data(5, 0, V1, Some(0))], "not verified"),
         (&[Marker(5, 0, V1, false), Data(5, 0, V1, Some(1))], "appended"),
         (&[begun, Marker(5, 0, V1, false), Data(5, 1, V1, None)], "not verified"),
         (&[begun, Marker(5, 0, V1, false), Data(5, 0, V1, None)], "duplicate"),
         (&[begun, Marker(5, 0, V1, true), Plain(5, 1)], "appended"),
-        // With transaction protocol version 2, a marker bumps the producer epoch, which fences late batches of the ended transaction. So a
-        // batch of the next transaction is accepted even if it was verified before that marker arrived.
+        // With transaction protocol version 2, a marker bumps the producer epoch, which fences late
+        // batches of the ended transaction. So a batch of the next transaction is accepted even if
+        // it was verified before that marker arrived.
         (&[begun, Marker(6, 0, V2, false), Data(5, 1, V2, Some(2))], "old epoch"),
         (&[begun, Marker(6, 0, V2, true), Data(6, 0, V2, Some(1))], "appended"),
         (&[begun, Marker(6, 0, V2, true), Data(6, 1, V2, Some(2))], "out of order"),
@@ -146,9 +153,10 @@ fn c4_a_leader_validates_transactional_batches_and_markers() {
     }
 }
 
-/// A transactional batch is rejected if a marker may have ended its transaction after the coordinator verified that transaction. A
-/// reopened log does not know where its markers are, so it must assume that its last batch is one. It therefore rejects a batch that was
-/// verified when the log ended at 0, and accepts one that was verified when the log ended at 1.
+/// A transactional batch is rejected if a marker may have ended its transaction after the
+/// coordinator verified that transaction. A reopened log does not know where its markers are, so it
+/// must assume that its last batch is one. It therefore rejects a batch that was verified when the
+/// log ended at 0, and accepts one that was verified when the log ended at 1.
 #[test]
 fn a_transaction_verified_before_the_log_was_reopened_is_refused() {
     let (_disk, bench, mut log) = open(&small_config());
@@ -159,7 +167,8 @@ fn a_transaction_verified_before_the_log_was_reopened_is_refused() {
     assert!(append_batch(&mut log, 1, TestBatch::Data(5, 0, V1, Some(1)), "k").is_ok());
 }
 
-/// Invariant R7: the last stable offset passes a transaction only when the transaction's marker is below the high watermark.
+/// Invariant R7: the last stable offset passes a transaction only when the transaction's marker is
+/// below the high watermark.
 #[test]
 fn r7_a_transaction_is_stable_once_the_high_watermark_passes_its_marker() {
     let (_disk, _bench, mut log) = open(&small_config());
@@ -181,7 +190,8 @@ fn is_abort_marker(batch: &BatchView<'_>) -> Option<bool> {
     EndTxnMarker::decode(record.key, record.value).map(|marker| !marker.is_commit)
 }
 
-/// The offsets of the records that a `read_committed` consumer delivers, when it fetches `bytes_max` bytes at a time.
+/// The offsets of the records that a `read_committed` consumer delivers, when it fetches
+/// `bytes_max` bytes at a time.
 fn offsets_seen_by_consumer(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
     let view = log.view();
     let upper_bound = view.last_stable_offset(view.log_end());
@@ -218,8 +228,9 @@ fn offsets_seen_by_consumer(log: &PartitionLog, bytes_max: u64) -> Vec<Offset> {
     seen
 }
 
-/// Computes the expected results by scanning the batches and markers, without the transaction index. Returns the offsets of the committed
-/// records below the last stable offset, and the last stable offset itself.
+/// Computes the expected results by scanning the batches and markers, without the transaction
+/// index. Returns the offsets of the committed records below the last stable offset, and the last
+/// stable offset itself.
 fn scan_for_committed_records(log: &PartitionLog) -> (Vec<Offset>, Offset) {
     let view = log.view();
     let mut open = BTreeMap::<_, Vec<_>>::new();
@@ -269,10 +280,11 @@ fn append_random_batch_or_marker(log: &mut PartitionLog, rng: &mut Rng) {
     append_batch(log, id, step, &rng.below(30).to_string()).unwrap();
 }
 
-/// Runs random operations and crashes on a log, checking what `read_committed` consumers see. Returns the number of successful compactions.
+/// Runs random operations and crashes on a log, checking what `read_committed` consumers see.
+/// Returns the number of successful compactions.
 ///
-/// With `has_cheap_rolls`, a segment roll may skip writing its producer snapshot. Only logs without compaction do that, so in this mode
-/// the test enables compaction only at the last restart.
+/// With `has_cheap_rolls`, a segment roll may skip writing its producer snapshot. Only logs without
+/// compaction do that, so in this mode the test enables compaction only at the last restart.
 fn check_committed_reads_under_random_operations(seed: u64, has_cheap_rolls: bool) -> usize {
     let mut rng = Rng::new(seed);
     let disk = SimDisk::new();
@@ -290,18 +302,21 @@ fn check_committed_reads_under_random_operations(seed: u64, has_cheap_rolls: boo
         bench.recover(&config);
         let mut log = bench.create(key(0), &config).unwrap();
         if has_cheap_rolls {
-            // Add 15 producers to enlarge the producer snapshot, so that more of the segment rolls skip writing it.
+            // Add 15 producers to enlarge the producer snapshot, so that more of the segment rolls
+            // skip writing it.
             for id in 10..25 {
                 append_batch(&mut log, id, TestBatch::Marker(0, 0, V1, true), "k").unwrap();
             }
         }
-        // The test never truncates below `committed`, because the cleaner assumes that the records it has processed are permanent.
+        // The test never truncates below `committed`, because the cleaner assumes that the records
+        // it has processed are permanent.
         let mut committed = log.log_end();
         for _ in 0..40 {
             log.note_high_watermark(log.log_end());
             let (expected, stable) = scan_for_committed_records(&log);
             let told = log.view().last_stable_offset(log.log_end());
-            // If the first records of an open transaction were deleted, the last stable offset may be the log start instead of `stable`.
+            // If the first records of an open transaction were deleted, the last stable offset may
+            // be the log start instead of `stable`.
             assert!(
                 told == stable || told == log.log_start(),
                 "seed {seed}: {told} for {stable}"
@@ -329,7 +344,8 @@ fn check_committed_reads_under_random_operations(seed: u64, has_cheap_rolls: boo
                 }
                 3 => {
                     bench.close(log);
-                    // Delete some transaction indexes. Reopening the log must rebuild them (invariant S8).
+                    // Delete some transaction indexes. Reopening the log must rebuild them
+                    // (invariant S8).
                     let files = bench.files().into_iter();
                     for name in files.filter(|name| name.ends_with(".txnindex") && rng.chance(10)) {
                         bench.fs.remove(&file(&name)).unwrap();
@@ -339,7 +355,8 @@ fn check_committed_reads_under_random_operations(seed: u64, has_cheap_rolls: boo
                 4 if is_compacted => {
                     commit_and_flush(&mut log, &bench);
                     committed = log.log_end();
-                    // A small offset map fills up early, so that the cleaning round stops in the middle of a segment.
+                    // A small offset map fills up early, so that the cleaning round stops in the
+                    // middle of a segment.
                     let map_bytes = if rng.chance(50) { 256 } else { 1 << 16 };
                     let report = clean_with(
                         &mut log,
@@ -368,8 +385,8 @@ fn check_committed_reads_under_random_operations(seed: u64, has_cheap_rolls: boo
     cleaned
 }
 
-/// Invariants R7 and S8: the index of aborted transactions agrees with the log's markers after random sequences of rolls, truncations,
-/// deletions, compactions and crashes.
+/// Invariants R7 and S8: the index of aborted transactions agrees with the log's markers after
+/// random sequences of rolls, truncations, deletions, compactions and crashes.
 #[test]
 fn r7_s8_consumers_see_the_committed_records_and_no_others() {
     let seeds = std::env::var("OTTLA_SEEDS")
@@ -384,8 +401,9 @@ fn r7_s8_consumers_see_the_committed_records_and_no_others() {
 
 /// Invariant S8: aborted transactions are still known after a restart.
 ///
-/// Regression: the I/O job of a segment roll ran out of file descriptors. Before it was retried, the next roll created the flag file
-/// `has-aborted-transactions`. The retried job then deleted that file, so consumers received an aborted record.
+/// Regression: the I/O job of a segment roll ran out of file descriptors. Before it was retried,
+/// the next roll created the flag file `has-aborted-transactions`. The retried job then deleted
+/// that file, so consumers received an aborted record.
 #[test]
 fn s8_aborted_transactions_survive_roll_jobs_that_finish_out_of_order() {
     let disk = SimDisk::new();
@@ -416,8 +434,8 @@ fn s8_aborted_transactions_survive_roll_jobs_that_finish_out_of_order() {
     assert_eq!(offsets_seen_by_consumer(&log, 1 << 20), expected);
 }
 
-/// Regression: a consumer had read every record, but a transaction marker followed its committed offset. The marker counted as unread, so
-/// the consumer's lag in seconds grew forever.
+/// Regression: a consumer had read every record, but a transaction marker followed its committed
+/// offset. The marker counted as unread, so the consumer's lag in seconds grew forever.
 #[test]
 fn markers_and_aborted_batches_do_not_count_as_unread_records() {
     use TestBatch::{Data, Marker};
@@ -460,7 +478,8 @@ fn a_roll_reads_no_transaction_index_of_an_older_segment() {
     assert_eq!(count(".txnindex"), count(".log") - 1);
 }
 
-/// A log configuration with 1,000-byte segments and a `retention.bytes` of 1,500, so that about two segments are kept.
+/// A log configuration with 1,000-byte segments and a `retention.bytes` of 1,500, so that about two
+/// segments are kept.
 fn short_retention_config() -> Arc<LogConfig> {
     let retention = RetentionConfig {
         bytes: Some(1500),
@@ -474,8 +493,9 @@ fn short_retention_config() -> Arc<LogConfig> {
 
 /// Invariant R7: a `read_committed` consumer never receives an aborted record.
 ///
-/// Regression: retention deleted the flag file `has-aborted-transactions` before the new log start offset was durable. After a power
-/// failure, an expired aborted record was back in the log and looked committed.
+/// Regression: retention deleted the flag file `has-aborted-transactions` before the new log start
+/// offset was durable. After a power failure, an expired aborted record was back in the log and
+/// looked committed.
 #[test]
 fn r7_aborts_and_producer_state_survive_a_power_failure_during_retention() {
     const PRODUCER_COUNT: usize = 150;

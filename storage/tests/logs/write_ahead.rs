@@ -1,5 +1,5 @@
-//! Tests of the write-ahead log: many partition logs share one sync, write-ahead files are limited in size and get removed, and flushed
-//! records survive disk faults.
+//! Tests of the write-ahead log: many partition logs share one sync, write-ahead files are limited
+//! in size and get removed, and flushed records survive disk faults.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -19,10 +19,12 @@ mod power;
 
 const DATA_DIR: &str = "/data";
 const WAL_FILE_BYTES: usize = 64 << 10;
-/// The number of records that `WalFixture::with_logs` appends to each log and flushes before the test begins.
+/// The number of records that `WalFixture::with_logs` appends to each log and flushes before the
+/// test begins.
 const SETUP_RECORDS_PER_LOG: u32 = 2;
 
-/// A data directory with the write-ahead log (WAL) enabled, and partition logs whose next small flush will go through the WAL.
+/// A data directory with the write-ahead log (WAL) enabled, and partition logs whose next small
+/// flush will go through the WAL.
 struct WalFixture {
     disk: SimDisk,
     bench: Bench,
@@ -55,7 +57,8 @@ fn find_text_in_bytes(text: &str, bytes: &[u8]) -> Option<usize> {
     windows.position(|it| it == text.as_bytes())
 }
 
-/// Starts the data directory on `disk` with the write-ahead log disabled, runs recovery, and opens the log of partition 0.
+/// Starts the data directory on `disk` with the write-ahead log disabled, runs recovery, and opens
+/// the log of partition 0.
 fn restart_without_wal(disk: &SimDisk) -> (Bench, PartitionLog) {
     let bench = start(Arc::new(disk.mount()), Path::new(DATA_DIR)).unwrap();
     let config = Arc::new(LogConfig::default());
@@ -64,7 +67,8 @@ fn restart_without_wal(disk: &SimDisk) -> (Bench, PartitionLog) {
     (bench, log)
 }
 
-/// The log's record values, without the first [`SETUP_RECORDS_PER_LOG`] records, which the fixture wrote.
+/// The log's record values, without the first [`SETUP_RECORDS_PER_LOG`] records, which the fixture
+/// wrote.
 fn values_without_setup_records(log: &PartitionLog) -> Vec<String> {
     let records = contents(log)
         .into_iter()
@@ -104,7 +108,8 @@ impl WalFixture {
         }
     }
 
-    /// Appends one record to each log and flushes all the logs. Returns the number of file syncs that this took.
+    /// Appends one record to each log and flushes all the logs. Returns the number of file syncs
+    /// that this took.
     fn append_and_flush(&mut self, value: &str) -> u64 {
         let before = self.disk.counts().file_syncs;
         self.append_and_request_flush(value);
@@ -123,7 +128,8 @@ impl WalFixture {
     }
 }
 
-/// Returns a disk after a power failure. Three flushed records of partition 0 are in the write-ahead log, but missing from the segment.
+/// Returns a disk after a power failure. Three flushed records of partition 0 are in the
+/// write-ahead log, but missing from the segment.
 fn disk_needing_replay() -> SimDisk {
     let mut fixture = WalFixture::with_logs(1);
     for value in ["first", "second", "third"] {
@@ -243,9 +249,10 @@ fn a_log_renamed_to_a_stray_directory_keeps_its_flushed_records() {
     }
 }
 
-/// Invariant S7: a failed sync takes the data directory offline, and the write-ahead file is kept. The test has two cases. In the
-/// first, the sync of the write-ahead file fails. In the second (`is_retiring`), that file is about to be deleted, and the segment
-/// sync that must come first fails.
+/// Invariant S7: a failed sync takes the data directory offline, and the write-ahead file is kept.
+/// The test has two cases. In the first, the sync of the write-ahead file fails. In the second
+/// (`is_retiring`), that file is about to be deleted, and the segment sync that must come first
+/// fails.
 #[test]
 fn after_a_failed_sync_no_flush_succeeds_and_the_wal_is_kept() {
     for is_retiring in [false, true] {
@@ -300,8 +307,9 @@ fn a_replay_on_a_full_disk_fails_and_keeps_the_wal_files() {
     );
 }
 
-/// Closing a log that has write-ahead entries removes all write-ahead files. Regression: the next flush then synced each log's segment,
-/// instead of creating a new write-ahead file and syncing that.
+/// Closing a log that has write-ahead entries removes all write-ahead files. Regression: the next
+/// flush then synced each log's segment, instead of creating a new write-ahead file and syncing
+/// that.
 #[test]
 fn a_flush_of_many_logs_creates_a_missing_wal_file_at_once() {
     let mut fixture = WalFixture::with_logs(100);
@@ -311,8 +319,9 @@ fn a_flush_of_many_logs_creates_a_missing_wal_file_at_once() {
     assert_eq!(fixture.append_and_flush("after"), 2);
 }
 
-/// Regression: compacting a log that had write-ahead entries forced the removal of all write-ahead files. The removal is unnecessary if the
-/// entries belong to the active segment, which the cleaner does not modify.
+/// Regression: compacting a log that had write-ahead entries forced the removal of all write-ahead
+/// files. The removal is unnecessary if the entries belong to the active segment, which the cleaner
+/// does not modify.
 #[test]
 fn compaction_keeps_the_wal_entries_of_the_active_segment() {
     let mut fixture = WalFixture::with_logs(1);
@@ -335,15 +344,17 @@ fn compaction_keeps_the_wal_entries_of_the_active_segment() {
     assert!(fixture.wal_contains("active"));
 }
 
-/// Under load, two write-ahead files exist at once. New entries go to the new file. The old file stays until the segments that its entries
-/// refer to have been synced.
+/// Under load, two write-ahead files exist at once. New entries go to the new file. The old file
+/// stays until the segments that its entries refer to have been synced.
 #[test]
 fn a_power_failure_while_two_wal_files_exist_loses_nothing() {
-    /// Copies of the disk taken while two write-ahead files existed. Each copy comes with the offset up to which the logs were flushed.
+    /// Copies of the disk taken while two write-ahead files existed. Each copy comes with the
+    /// offset up to which the logs were flushed.
     type DiskSnapshots = Arc<Mutex<Vec<(SimDisk, Offset)>>>;
-    /// Appends to every log and then queues itself again as an I/O job, until the logs reach offset 20. The flushes thus interleave
-    /// with the removal of the old write-ahead file.
-    /// Whenever it finds two `.wal` files (four files, counting their `.live` markers), it first adds a copy of the disk to `snapshots`.
+    /// Appends to every log and then queues itself again as an I/O job, until the logs reach
+    /// offset 20. The flushes thus interleave with the removal of the old write-ahead file.
+    /// Whenever it finds two `.wal` files (four files, counting their `.live` markers), it first
+    /// adds a copy of the disk to `snapshots`.
     fn snapshot_disk_while_appending(
         bench: Arc<Bench>,
         disk: SimDisk,
@@ -384,8 +395,8 @@ fn a_power_failure_while_two_wal_files_exist_loses_nothing() {
 
 #[test]
 fn a_replay_on_a_full_disk_deletes_the_ballast_file_to_make_room() {
-    /// Lifts the disk's space limit once `.ballast`, the file that reserves emergency space, has been deleted. The simulated disk does not
-    /// free the space of a removed file by itself.
+    /// Lifts the disk's space limit once `.ballast`, the file that reserves emergency space, has
+    /// been deleted. The simulated disk does not free the space of a removed file by itself.
     fn lift_space_limit_once_ballast_is_deleted(disk: SimDisk) {
         disk.clone().during_next_write(move || {
             if disk.read(&Path::new(DATA_DIR).join(".ballast")).is_some() {
@@ -405,7 +416,8 @@ fn a_replay_on_a_full_disk_deletes_the_ballast_file_to_make_room() {
     );
 }
 
-/// Invariant S10: a damaged write-ahead entry loses only its own batches, and their offsets are reported as lost.
+/// Invariant S10: a damaged write-ahead entry loses only its own batches, and their offsets are
+/// reported as lost.
 #[test]
 fn a_damaged_wal_entry_leaves_an_offset_gap_and_keeps_the_log_end() {
     let disk = disk_needing_replay();
@@ -419,8 +431,8 @@ fn a_damaged_wal_entry_leaves_an_offset_gap_and_keeps_the_log_end() {
     assert_eq!(log.log_end(), offset(SETUP_RECORDS_PER_LOG + 3));
 }
 
-/// Regression: if a segment file was missing, the replay discarded that segment's write-ahead entries, although they held the only
-/// remaining copy of some records.
+/// Regression: if a segment file was missing, the replay discarded that segment's write-ahead
+/// entries, although they held the only remaining copy of some records.
 #[test]
 fn a_replay_restores_wal_records_into_a_missing_segment() {
     for lost in [
@@ -438,8 +450,9 @@ fn a_replay_restores_wal_records_into_a_missing_segment() {
 
 /// Invariant S10: the log end offset survives the loss of a segment file.
 ///
-/// A segment's first flush must also sync the partition journal. Otherwise, after a crash, the journal could still list the segment as
-/// empty. If the file were lost too, the WAL replay would conclude that a truncation had removed it, and would not recreate it.
+/// A segment's first flush must also sync the partition journal. Otherwise, after a crash, the
+/// journal could still list the segment as empty. If the file were lost too, the WAL replay would
+/// conclude that a truncation had removed it, and would not recreate it.
 #[test]
 fn the_log_end_offset_survives_the_loss_of_a_new_segment_file() {
     for seed in 0..10 {
@@ -498,9 +511,10 @@ fn wal_damage_that_loses_records_marks_the_log_as_possibly_incomplete() {
 
 /// Invariant S11: a damaged partition journal loses no records.
 ///
-/// The records "deleted" and "kept" survive only in the write-ahead log, and the log starts at "kept". The rebuilt journal takes the log
-/// start offset as the recovery point, so "deleted" seems to be synced already. The replay must restore it anyway, because "kept" comes
-/// after it in the segment file.
+/// The records "deleted" and "kept" survive only in the write-ahead log, and the log starts at
+/// "kept". The rebuilt journal takes the log start offset as the recovery point, so "deleted" seems
+/// to be synced already. The replay must restore it anyway, because "kept" comes after it in the
+/// segment file.
 #[test]
 fn the_wal_is_replayed_even_if_the_partition_journal_is_damaged() {
     let mut fixture = WalFixture::with_logs(1);

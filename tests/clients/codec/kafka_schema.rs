@@ -8,8 +8,8 @@ use zip::ZipArchive;
 use crate::dispatch::Key;
 use crate::schema::{Api, Field, Kind, Message, Struct, Versions, read_apis, read_data, read_headers};
 
-/// APIs of the reference that ottla does not serve. Whatever a new Kafka adds has to be put here or into
-/// `src/wire/schema`.
+/// APIs of the reference that ottla does not serve. Whatever a new Kafka adds has to be put here or
+/// into `src/wire/schema`.
 const NOT_SERVED: &[&str] = &[
     "BeginQuorumEpoch",
     "ControlledShutdown",
@@ -37,10 +37,12 @@ const NOT_SERVED: &[&str] = &[
     "WriteShareGroupState",
 ];
 
-/// Records of the reference's coordinators that ottla does not write: those of share groups and of streams groups.
+/// Records of the reference's coordinators that ottla does not write: those of share groups and of
+/// streams groups.
 const NOT_WRITTEN: &[&str] = &["ShareGroup", "StreamsGroup"];
 
-/// The oldest version of Produce that we describe; Kafka removed 0-2 and answers them by closing the connection.
+/// The oldest version of Produce that we describe; Kafka removed 0-2 and answers them by closing
+/// the connection.
 const PRODUCE_DESCRIBED_FROM: i16 = 0;
 
 /// The first tag of the fields that only ottla has.

@@ -1,7 +1,8 @@
-//! The jars of Kafka's clients and of its group and transaction coordinators as the reference of the codec: the schemas that
-//! they ship and their classes.
+//! The jars of Kafka's clients and of its group and transaction coordinators as the reference of
+//! the codec: the schemas that they ship and their classes.
 //!
-//! Tests only; the proof protocol/codec-matches-kafka finds the jars and sets the variables that they read.
+//! Tests only; the proof protocol/codec-matches-kafka finds the jars and sets the variables that
+//! they read.
 #![cfg(test)]
 
 #[path = "../../../src/wire/tests/wire/dispatch.rs"]

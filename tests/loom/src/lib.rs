@@ -1,7 +1,8 @@
-//! Every interleaving of a few threads at the combining lock of one partition, and at a reader's list of news (`news_tests`).
+//! Every interleaving of a few threads at the combining lock of one partition, and at a reader's
+//! list of news (`news_tests`).
 //!
-//! Promises: each event is handled exactly once, each submitter's events in its order, one writer at
-//! a time, and nothing is left behind when everyone has returned. Run with `tests/loom/run`.
+//! Promises: each event is handled exactly once, each submitter's events in its order, one writer
+//! at a time, and nothing is left behind when everyone has returned. Run with `tests/loom/run`.
 #![cfg(loom)]
 
 #[path = "../../../src/replica/combining.rs"]

@@ -1,6 +1,8 @@
-//! No wake-up is lost between the writers of partitions and a reader that looks only at what they have listed.
+//! No wake-up is lost between the writers of partitions and a reader that looks only at what they
+//! have listed.
 //!
-//! A partition's view is an atomic here. A writer stores it and then notes the change, as `Published::publish` does.
+//! A partition's view is an atomic here. A writer stores it and then notes the change, as
+//! `Published::publish` does.
 
 use std::sync::atomic::{AtomicBool, Ordering as PlainOrdering};
 use std::task::{Wake, Waker};
@@ -20,8 +22,8 @@ impl Wake for Woken {
     }
 }
 
-/// Two writers publish one change each while the reader takes the news, reads, and waits for the rest. Returns what it has read, and
-/// whether it will look again.
+/// Two writers publish one change each while the reader takes the news, reads, and waits for the
+/// rest. Returns what it has read, and whether it will look again.
 fn race(patience: usize) -> (u64, bool) {
     let news = Arc::new(News::new(patience));
     let views = Arc::new([AtomicU64::new(0), AtomicU64::new(0)]);

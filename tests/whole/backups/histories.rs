@@ -1,4 +1,5 @@
-//! Clusters that have forgotten a part of their store, or do not agree on which store they have. These tests check T5.
+//! Clusters that have forgotten a part of their store, or do not agree on which store they have.
+//! These tests check T5.
 
 use std::fs;
 
@@ -196,7 +197,8 @@ fn a_new_cluster_mentions_the_backups_in_its_store() {
     lab.until_cured("store-has-backups");
 }
 
-/// The backup keeps the first manifest whole. The recovery preferred it to the newest one, whose front was trimmed.
+/// The backup keeps the first manifest whole. The recovery preferred it to the newest one, whose
+/// front was trimmed.
 #[test]
 fn t4_an_old_manifest_in_a_backup_does_not_displace_the_newest_uploads() {
     let mut lab = tiered();

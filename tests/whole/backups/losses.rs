@@ -93,7 +93,8 @@ fn a_backup_repairs_records_that_no_replica_has() {
     assert_eq!(consumed(&lab), all_but(&[]));
 }
 
-/// The backups were asked only for the first offset of a hole, so a skip also gave up the records that they had.
+/// The backups were asked only for the first offset of a hole, so a skip also gave up the records
+/// that they had.
 #[test]
 fn a_backup_that_lacks_the_start_of_a_hole_repairs_the_rest() {
     let mut lab = lab_with(&[]);
@@ -164,7 +165,8 @@ fn damage_that_the_restore_of_a_topic_meets_is_not_built_on() {
     assert_eq!(consumed(&restored(&lab, "").0), [0]);
 }
 
-/// The findings named only directories, so every backup stayed "complete", and could be pinned without a word.
+/// The findings named only directories, so every backup stayed "complete", and could be pinned
+/// without a word.
 #[test]
 fn a_backup_with_a_lost_object_is_called_damaged() {
     let lab = lab_with(&[]);

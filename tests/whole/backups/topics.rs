@@ -85,7 +85,8 @@ fn a_restore_goes_on_after_all_brokers_were_killed() {
     assert_eq!(consumed(&lab), [all_but(&[]), vec![-1]].concat());
 }
 
-/// The command took the newest backup with the name, and reported success with none of the lost records.
+/// The command took the newest backup with the name, and reported success with none of the lost
+/// records.
 #[test]
 fn the_operator_chooses_between_a_topic_and_its_successor() {
     let lab = lab_with(&["offsets.topic.num.partitions=1"]);

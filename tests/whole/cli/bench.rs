@@ -1,4 +1,5 @@
-//! `ottla bench` against a whole node: what it counts is what the topic holds. Nothing here judges speed.
+//! `ottla bench` against a whole node: what it counts is what the topic holds. Nothing here judges
+//! speed.
 
 use ottla::testing::Cluster;
 

@@ -36,7 +36,8 @@ fn partitions_that_lack_nothing_are_not_shown_by_filters() {
     }
 }
 
-/// A single node was reported as refusing writes after its first transaction, because `__transaction_state` asks for two replicas.
+/// A single node was reported as refusing writes after its first transaction, because
+/// `__transaction_state` asks for two replicas.
 #[test]
 fn a_minimum_above_the_number_of_replicas_is_no_alarm_anywhere() {
     let lab = Lab::start();

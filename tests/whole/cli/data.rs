@@ -27,7 +27,8 @@ fn silent(lab: &Lab, line: &str, input: &str) -> String {
     output
 }
 
-/// Writes the values 0 to 2 with timestamps in 2020, one day apart, and then the value 3 with the current time.
+/// Writes the values 0 to 2 with timestamps in 2020, one day apart, and then the value 3 with the
+/// current time.
 fn write_old_and_new(lab: &Lab) {
     let mut input = String::new();
     for n in 0..3 {
@@ -85,7 +86,8 @@ fn a_bad_line_stops_a_file_before_its_first_record_and_a_pipe_at_a_known_one() {
     assert!(said(&lab, "produce t", "").1.contains("no records"));
 }
 
-/// The copy put each key into the partition that Java's hash chooses, although other clients hash differently.
+/// The copy put each key into the partition that Java's hash chooses, although other clients hash
+/// differently.
 #[test]
 fn a_copy_keeps_partitions_or_says_that_it_does_not() {
     let lab = Lab::start();

@@ -209,7 +209,8 @@ fn random_edits_converge_although_apply_is_killed() {
         child.kill().unwrap();
         child.wait().unwrap();
         assert!(progress.is_some(), "round {round}: {}", lab.admin(&apply));
-        // The last request of the killed command may take effect after the next command has made its plan.
+        // The last request of the killed command may take effect after the next command has made
+        // its plan.
         if lab.try_admin(&apply, "").code() != 0 {
             lab.admin(&apply);
         }
@@ -281,7 +282,8 @@ fn an_interrupted_apply_says_how_to_finish() {
     reader.join().unwrap().unwrap();
 }
 
-/// An export owned every topic, so the flag that `apply` advised deleted the one that an application had created.
+/// An export owned every topic, so the flag that `apply` advised deleted the one that an
+/// application had created.
 #[test]
 fn an_applications_topic_blocks_no_change_and_stays() {
     let lab = Lab::start();

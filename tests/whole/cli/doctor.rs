@@ -1,4 +1,5 @@
-//! `ottla doctor` says what it could not check. The proof `monitoring/doctor-finds-mistakes` shows what it finds.
+//! `ottla doctor` says what it could not check. The proof `monitoring/doctor-finds-mistakes` shows
+//! what it finds.
 
 use ottla::wire::api::ApiKey;
 use ottla::wire::error_code::ErrorCode;

@@ -96,7 +96,8 @@ fn a_conflict_lasts_until_an_operator_chooses_a_log() {
         .args([lab.data(1), lab.path("backup")])
         .status();
     assert!(copied.unwrap().success());
-    // The marker of the clean stop would show the controller that the copy is old. A snapshot of a running node has none.
+    // The marker of the clean stop would show the controller that the copy is old. A snapshot of a
+    // running node has none.
     std::fs::remove_file(lab.path("backup").join(".kafka_cleanshutdown")).unwrap();
     lab.start_all();
     until_in_sync(&lab, &[1, 2]);
@@ -142,10 +143,12 @@ fn a_conflict_lasts_until_an_operator_chooses_a_log() {
     );
 }
 
-/// The command recommended the replica with the latest epoch, although that epoch's only record was never committed.
+/// The command recommended the replica with the latest epoch, although that epoch's only record was
+/// never committed.
 #[test]
 fn a_replica_with_an_abandoned_epoch_is_not_recommended() {
-    // The controller is a fourth node, so that any brokers may fail. It does not fence those that the test suspends.
+    // The controller is a fourth node, so that any brokers may fail. It does not fence those that
+    // the test suspends.
     let mut lab = Lab::three();
     let peers = format!("9@{}", free_address());
     let patient = ["--config", "broker.session.timeout.ms=120000"];

@@ -1,7 +1,7 @@
 //! Groups, on the command line: listed, described, moved and deleted.
 //!
-//! With `GROUP_TEST_BROKER=HOST:PORT` the tests run against a broker that is there, for example Apache Kafka
-//! (tests/lab/kafka.py starts one): each has topics and groups of its own names.
+//! With `GROUP_TEST_BROKER=HOST:PORT` the tests run against a broker that is there, for example
+//! Apache Kafka (tests/lab/kafka.py starts one): each has topics and groups of its own names.
 
 use ottla::wire::messages::data::consumer_protocol_assignment::{
     ConsumerProtocolAssignment, TopicPartition,

@@ -8,7 +8,8 @@ use crate::lab::run::{run_against, signal};
 use crate::lab::secured::ADMINISTRATOR;
 use crate::lab::{IDS, Lab, assert_says, until_answer};
 
-/// The leader of the quorum outlived both other nodes. It still answered as the leader, so `cluster health` said "healthy".
+/// The leader of the quorum outlived both other nodes. It still answered as the leader, so
+/// `cluster health` said "healthy".
 #[test]
 fn a_leader_that_has_lost_its_majority_says_so_everywhere() {
     let mut lab = Lab::start_three();
@@ -64,7 +65,8 @@ fn a_leader_that_has_lost_its_majority_says_so_everywhere() {
     shows(&http, "/readyz", &["200 OK"]);
 }
 
-/// While a new cluster created its administrator, `--wait` printed "invalid credentials" and then "healthy".
+/// While a new cluster created its administrator, `--wait` printed "invalid credentials" and then
+/// "healthy".
 #[test]
 fn a_refused_login_is_blamed_only_when_the_wait_is_over() {
     let mut lab = Lab::alone().with_keys();

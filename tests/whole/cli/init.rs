@@ -1,4 +1,5 @@
-//! `ottla cluster init`. The proof `security/production-walk-through` runs a whole cluster on separate hosts.
+//! `ottla cluster init`. The proof `security/production-walk-through` runs a whole cluster on
+//! separate hosts.
 
 use std::collections::BTreeMap;
 use std::fs;

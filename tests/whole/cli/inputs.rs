@@ -1,4 +1,5 @@
-//! Commands say so when an input has no effect, creates something, or is probably not what the user meant.
+//! Commands say so when an input has no effect, creates something, or is probably not what the user
+//! meant.
 
 use rustix::process::Signal;
 use serde_json::json;

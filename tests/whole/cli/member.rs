@@ -1,6 +1,7 @@
 //! `consume --group`: nothing is lost, and nothing is read twice unless a member died.
 //!
-//! As tests/whole/cli/group.rs, these run against the broker of `GROUP_TEST_BROKER` if there is one.
+//! As tests/whole/cli/group.rs, these run against the broker of `GROUP_TEST_BROKER` if there is
+//! one.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -163,7 +164,8 @@ fn an_offset_that_has_left_the_log_starts_where_it_is_told() {
     );
 }
 
-/// The member ended without a commit, as it had printed nothing: the next one began behind what had come since.
+/// The member ended without a commit, as it had printed nothing: the next one began behind what had
+/// come since.
 #[test]
 fn where_a_group_goes_on_after_its_offset_has_left_the_log_is_committed() {
     let lab = Lab::for_groups();
@@ -176,8 +178,8 @@ fn where_a_group_goes_on_after_its_offset_has_left_the_log_is_committed() {
     assert_eq!(lab.run("consume cut --group gc -e", ""), numbers(10..15));
 }
 
-/// A log that a leader lost the end of: nothing was committed until it had grown to where it had been, and with -e all that
-/// came in between was taken for read.
+/// A log that a leader lost the end of: nothing was committed until it had grown to where it had
+/// been, and with -e all that came in between was taken for read.
 #[test]
 fn an_offset_behind_the_end_of_the_log_counts_as_none() {
     let lab = Lab::for_groups();

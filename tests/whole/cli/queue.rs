@@ -125,7 +125,8 @@ fn settings_are_changed_and_a_missing_dead_letter_topic_is_reported() {
     assert!(!lab.run("group config list q", "").contains("dlq.missing"));
 }
 
-/// A queue took five commands, skipped the jobs that were waiting, and wrote letters without their jobs.
+/// A queue took five commands, skipped the jobs that were waiting, and wrote letters without their
+/// jobs.
 #[test]
 fn one_command_makes_a_queue_that_delivers_waiting_jobs_and_keeps_dead_ones() {
     let lab = lab_with_jobs(2);

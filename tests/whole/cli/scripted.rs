@@ -1,6 +1,7 @@
 //! A broker that does what its script says: trouble that no node makes when a test wants it.
 //!
-//! It leads, coordinates and answers for the topic `t`; every member of every group gets all its partitions.
+//! It leads, coordinates and answers for the topic `t`; every member of every group gets all its
+//! partitions.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! `consume` in trouble that lasts: what it lives through, what it gives up, and what is committed then.
+//! `consume` in trouble that lasts: what it lives through, what it gives up, and what is committed
+//! then.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,8 +33,8 @@ fn start(broker: &Broker, line: &str) -> Consumer {
     Consumer::of(against(&broker.address(), line).spawn().unwrap())
 }
 
-/// Any answer about any other partition counted as the end of the trouble, so that this was waited for for ever and
-/// without a word.
+/// Any answer about any other partition counted as the end of the trouble, so that this was waited
+/// for for ever and without a word.
 #[test]
 fn a_partition_without_a_leader_is_waited_for_as_long_as_the_timeout() {
     let broker = broker(vec![Some(batch(0, "a")), None], |api, n| match api {

@@ -1,4 +1,5 @@
-//! `ottla txn`, `ottla producer` and `produce --transactional-id`, judged by what `read_committed` consumers see.
+//! `ottla txn`, `ottla producer` and `produce --transactional-id`, judged by what `read_committed`
+//! consumers see.
 
 use std::io::Write as _;
 use std::process::Child;
@@ -129,7 +130,8 @@ fn c3_sigterm_and_a_refused_record_abort_everything() {
     await_records(&lab, "read_committed", "plain\n");
 }
 
-/// C3. Ctrl-C ends the program that writes the input too. Stopped, the producer finds both the end and the signal when it goes on.
+/// C3. Ctrl-C ends the program that writes the input too. Stopped, the producer finds both the end
+/// and the signal when it goes on.
 #[test]
 fn c3_ctrl_c_aborts_even_if_the_input_has_ended_first() {
     for _ in 0..5 {
@@ -158,7 +160,8 @@ fn what_a_dead_producer_left_open_times_out_and_stays_aborted_over_crashes() {
     }
 }
 
-/// Opens a transaction of producer 5000 in topic `t`, which no coordinator knows. The node must not verify transactions.
+/// Opens a transaction of producer 5000 in topic `t`, which no coordinator knows. The node must not
+/// verify transactions.
 pub(crate) fn begin_hanging_transaction(lab: &Lab) {
     let mut batch = BatchBuilder::new()
         .transactional(true)
@@ -244,11 +247,13 @@ fn a_listing_names_a_coordinator_that_is_unavailable_and_shows_the_rest() {
     );
 }
 
-/// A new coordinator waited for its log to be committed, which cannot happen below the minimum ISR, and listed nothing meanwhile.
+/// A new coordinator waited for its log to be committed, which cannot happen below the minimum ISR,
+/// and listed nothing meanwhile.
 #[test]
 fn a_new_coordinator_below_its_minimum_isr_lists_its_ids() {
     let (mut lab, coordinator) = cluster("transaction.state.log.min.isr=3");
-    // While a paused replica is still in sync, the coordinator appends a record for this id and cannot commit it.
+    // While a paused replica is still in sync, the coordinator appends a record for this id and
+    // cannot commit it.
     let lost = coordinator % 3 + 1;
     signal(lab.node(lost).id(), Signal::STOP);
     let bootstrap = lab.address(coordinator).to_string();

@@ -28,7 +28,8 @@ fn a_tiered_topic_has_its_whole_size_and_a_search_names_what_the_store_withholds
         "topic create both -c remote.storage.enable=true -c segment.bytes=1048576",
         "",
     );
-    // The second record starts a new segment, so the first is in both tiers and the second is only on the disk.
+    // The second record starts a new segment, so the first is in both tiers and the second is only
+    // on the disk.
     for topic in ["t", "plain", "both", "both"] {
         lab.run(&format!("produce {topic} -z none"), &"x".repeat(600_000));
     }

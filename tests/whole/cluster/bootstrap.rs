@@ -1,4 +1,5 @@
-//! How a cluster begins, and what disks that were lost, swapped or grown do to it. Row by row, no process ends unasked.
+//! How a cluster begins, and what disks that were lost, swapped or grown do to it. Row by row, no
+//! process ends unasked.
 
 use std::fs;
 use std::thread;
@@ -108,7 +109,8 @@ fn a_peer_that_is_not_to_be_found_is_named() {
     assert!(lab.are_held_up(&[1], &["waiting for node-3.invalid to resolve"]));
 }
 
-/// As a file of Kafka 4 has it. Each of three nodes began a cluster of its own, and all were healthy.
+/// As a file of Kafka 4 has it. Each of three nodes began a cluster of its own, and all were
+/// healthy.
 #[test]
 fn nodes_that_are_named_without_ids_become_one_cluster() {
     let mut lab = Lab::three();
@@ -286,7 +288,8 @@ fn a_voter_is_wiped_while_another_is_cut_off() {
     assert_eq!(lab.create(3, "after"), ErrorCode::None);
 }
 
-/// What was committed may lie on the third disk alone: there is no second cluster, and what to do is said.
+/// What was committed may lie on the third disk alone: there is no second cluster, and what to do
+/// is said.
 #[test]
 fn two_of_three_disks_are_wiped_while_the_third_node_is_down() {
     let mut lab = Lab::start_three();

@@ -1,4 +1,5 @@
-//! The commands that change the quorum, and the administration of a cluster whose controllers are not brokers.
+//! The commands that change the quorum, and the administration of a cluster whose controllers are
+//! not brokers.
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::elect_leaders::ElectLeadersRequest;

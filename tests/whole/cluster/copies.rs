@@ -4,7 +4,8 @@ use ottla::wire::error_code::ErrorCode;
 
 use crate::lab::{IDS, Lab, assert_says, at, copy_directory, free_address, named};
 
-/// A running cluster with one record in `billing`, and a lab with copies of its data directories at other addresses.
+/// A running cluster with one record in `billing`, and a lab with copies of its data directories at
+/// other addresses.
 fn original_and_copy() -> (Lab, Lab) {
     let mut original = Lab::start_three();
     let copy = Lab::three();
@@ -33,8 +34,8 @@ fn assert_is_untouched(original: &Lab) {
     }
 }
 
-/// The copy looked for its third node at the stored address, became the leader of the original's node there, and deleted the
-/// topic on it.
+/// The copy looked for its third node at the stored address, became the leader of the original's
+/// node there, and deleted the topic on it.
 #[test]
 fn a_copy_with_new_peers_leaves_the_original_alone() {
     for peer_count in [3, 2] {

@@ -148,8 +148,8 @@ fn a_single_node_recovers_what_it_can_and_otherwise_names_the_file() {
     }
 }
 
-/// With one voter down and another restored from a backup, a committed topic vanished, and the voter that still had it hung
-/// without a word when it came back.
+/// With one voter down and another restored from a backup, a committed topic vanished, and the
+/// voter that still had it hung without a word when it came back.
 #[test]
 fn the_node_with_the_newer_history_says_so_and_keeps_it() {
     let mut lab = Lab::start_three();

@@ -13,7 +13,8 @@ use crate::lab::{IDS, Lab, assert_says, until};
 const RECORDS: &str = "a\nb\nc\n";
 
 impl Lab {
-    /// Creates "t" with one partition and three records, and returns its replicas. The first one leads.
+    /// Creates "t" with one partition and three records, and returns its replicas. The first one
+    /// leads.
     fn fill(&self, replicas: usize) -> Vec<i32> {
         self.run(
             &format!("topic create t -p 1 -r {replicas} -c min.insync.replicas=1"),
@@ -37,7 +38,8 @@ impl Lab {
     }
 }
 
-/// The controller elected the last leader although its log was the shortest, and the other replicas cut theirs to match.
+/// The controller elected the last leader although its log was the shortest, and the other replicas
+/// cut theirs to match.
 #[test]
 fn after_all_nodes_crashed_the_most_complete_log_leads() {
     let mut lab = Lab::start_three();
@@ -59,7 +61,8 @@ fn after_all_nodes_crashed_the_most_complete_log_leads() {
     assert_eq!(lab.records(), RECORDS);
 }
 
-/// Invariant C7. Without it, the offsets would wait for the third node, although their topic has a leader.
+/// Invariant C7. Without it, the offsets would wait for the third node, although their topic has a
+/// leader.
 #[test]
 fn beside_a_durable_topic_two_of_three_crashed_nodes_serve_the_committed_offsets() {
     let mut lab = Lab::three();
@@ -81,7 +84,8 @@ fn beside_a_durable_topic_two_of_three_crashed_nodes_serve_the_committed_offsets
     for id in IDS {
         signal(lab.node(id).id(), Signal::STOP);
     }
-    // The third node stays silent like a machine without power, so it is the last to leave the ISRs.
+    // The third node stays silent like a machine without power, so it is the last to leave the
+    // ISRs.
     for id in [1, 2] {
         lab.kill(id);
     }
@@ -136,7 +140,8 @@ fn an_operator_elects_the_replica_that_answers_or_names_one() {
     assert_eq!(lab.records(), RECORDS);
 }
 
-/// A cluster in which the preferred replica of "t", which is also returned, is in sync but does not lead.
+/// A cluster in which the preferred replica of "t", which is also returned, is in sync but does not
+/// lead.
 fn led_by_another() -> (Lab, i32) {
     let mut lab = Lab::three();
     lab.listen("PLAINTEXT", &["auto.leader.rebalance.enable=false"]);
@@ -147,7 +152,8 @@ fn led_by_another() -> (Lab, i32) {
     (lab, replicas[0])
 }
 
-/// The controller changed the partition twice in one epoch, and failed the request with an internal error.
+/// The controller changed the partition twice in one epoch, and failed the request with an internal
+/// error.
 #[test]
 fn a_request_may_name_a_topic_twice() {
     let (lab, preferred) = led_by_another();

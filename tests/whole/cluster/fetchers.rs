@@ -20,7 +20,8 @@ fn every_partition_is_fetched_by_one_of_the_threads_also_from_a_new_leader() {
     assert_eq!(lab.run("consume t -o start -e", ""), lines.repeat(2));
 }
 
-/// The followers' fetches wait for ten minutes here, so the records are acknowledged only if each new topic ends such a wait.
+/// The followers' fetches wait for ten minutes here, so the records are acknowledged only if each
+/// new topic ends such a wait.
 #[test]
 fn a_new_topic_does_not_wait_behind_a_parked_fetch() {
     for slots in ["1000", "0"] {

@@ -28,8 +28,8 @@ fn write(lab: &Lab, id: i32, is_over: &AtomicBool) -> Vec<String> {
     acknowledged
 }
 
-/// The old leader went on acknowledging until it heard of its successor, and then cut those records off. Later it stored records that
-/// it refused, so their retries repeated them.
+/// The old leader went on acknowledging until it heard of its successor, and then cut those records
+/// off. Later it stored records that it refused, so their retries repeated them.
 #[test]
 fn preferred_elections_a_drain_and_a_move_lose_no_record() {
     let lab = Lab::start_three();
@@ -61,7 +61,8 @@ fn preferred_elections_a_drain_and_a_move_lose_no_record() {
     assert!(acknowledged.iter().any(|it| it.starts_with('3')));
 }
 
-/// The refusal of a held write did not say that nothing was appended, so the sender got "outcome unknown".
+/// The refusal of a held write did not say that nothing was appended, so the sender got "outcome
+/// unknown".
 #[test]
 fn records_from_http_are_written_once_through_planned_changes() {
     let lab = Lab::start_three();
@@ -99,7 +100,8 @@ fn change_leaders(lab: &Lab) {
     until_in_sync(lab, &[1, 3]);
 }
 
-/// Node 1 leads the quorum and the partition, and node 2 stays in the ISR however long it is frozen.
+/// Node 1 leads the quorum and the partition, and node 2 stays in the ISR however long it is
+/// frozen.
 fn with_frozen_follower() -> Lab {
     let mut lab = Lab::three();
     lab.listen(
@@ -121,7 +123,8 @@ fn assert_is_acknowledged_alone(lab: &Lab, value: &str) {
     assert_eq!(code, ErrorCode::None, "{value}");
 }
 
-/// No fetch wakes the leader, so only its timer can release the held write before that write's timeout.
+/// No fetch wakes the leader, so only its timer can release the held write before that write's
+/// timeout.
 #[test]
 fn a_handover_to_a_frozen_follower_holds_writes_only_for_a_while_and_loses_none() {
     let lab = with_frozen_follower();

@@ -1,4 +1,5 @@
-//! Deleted topics that are kept, restored and purged. The proof `cluster/deleted-topic-is-restored` does this under load.
+//! Deleted topics that are kept, restored and purged. The proof `cluster/deleted-topic-is-restored`
+//! does this under load.
 
 use std::fs;
 
@@ -126,7 +127,8 @@ fn a_node_that_was_down_follows_a_restoration_and_a_purge() {
     lab.until_no_files(3);
 }
 
-/// A producer counts from 0 for a name that is new to it. Its batch must not be acknowledged as a repeat and dropped.
+/// A producer counts from 0 for a name that is new to it. Its batch must not be acknowledged as a
+/// repeat and dropped.
 #[test]
 fn a_restored_topic_takes_no_other_batch_for_a_repeat() {
     for (kind, repeated) in [

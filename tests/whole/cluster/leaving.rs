@@ -36,7 +36,8 @@ fn the_controller_is_decommissioned_and_comes_back_when_it_is_let_in() {
     until("it votes again", || lab.voters().len() == 3);
 }
 
-/// The broker that left kept its rate, and the command waited for ever if that broker was its only bootstrap address.
+/// The broker that left kept its rate, and the command waited for ever if that broker was its only
+/// bootstrap address.
 #[test]
 fn a_decommission_removes_its_own_throttle_and_no_other() {
     const KEY: &str = "follower.replication.throttled.replicas";
@@ -82,7 +83,8 @@ fn a_drained_node_leads_nothing_until_it_is_recommissioned() {
     until("it leads again", || leaders(2) == ("all".into(), Some(2)));
 }
 
-/// A node that found no controller believed its own old metadata, and exited with the advice to recommission it.
+/// A node that found no controller believed its own old metadata, and exited with the advice to
+/// recommission it.
 #[test]
 fn a_recommissioned_node_waits_for_the_quorum() {
     let mut lab = Lab::start_three();

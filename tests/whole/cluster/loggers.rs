@@ -1,4 +1,5 @@
-//! Every broker changes its own loggers, even if the controller has to decide the rest of the request.
+//! Every broker changes its own loggers, even if the controller has to decide the rest of the
+//! request.
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::incremental_alter_configs::{

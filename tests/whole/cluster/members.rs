@@ -1,4 +1,5 @@
-//! Nodes that join a running cluster, voters that are replaced, and former members without `--peers`.
+//! Nodes that join a running cluster, voters that are replaced, and former members without
+//! `--peers`.
 
 use ottla_jepsen::launch::{NodeCommand, NodeProcess};
 
@@ -65,7 +66,8 @@ fn a_node_joins_only_with_the_secret_of_the_cluster() {
     lab.until_live(&[1, 2, 3, 1001]);
 }
 
-/// Each rolling restart of a change of the secret mixes the nodes of two steps. In the second one, they log in with different secrets.
+/// Each rolling restart of a change of the secret mixes the nodes of two steps. In the second one,
+/// they log in with different secrets.
 #[test]
 fn nodes_work_together_while_their_secret_is_changed() {
     let mut lab = Lab::three();

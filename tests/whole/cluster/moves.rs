@@ -77,7 +77,8 @@ fn the_controller_removes_the_throttle_of_a_move_and_no_other() {
     });
 }
 
-/// Below level 24, the commands remove the throttle. `verify` and `cancel` removed the throttles of all topics.
+/// Below level 24, the commands remove the throttle. `verify` and `cancel` removed the throttles of
+/// all topics.
 #[test]
 fn a_finished_plan_leaves_the_throttles_of_other_topics() {
     const KEY: &str = "leader.replication.throttled.replicas";

@@ -7,7 +7,8 @@ use crate::lab::problems::Health as _;
 use crate::lab::{Lab, until};
 use crate::repair::create;
 
-/// R12, N2. Within seconds, such a node emptied its partitions, purged a kept topic and expired a group's offsets.
+/// R12, N2. Within seconds, such a node emptied its partitions, purged a kept topic and expired a
+/// group's offsets.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_wrong_clock_deletes_nothing_and_stamps_nothing_too_early() {
@@ -124,7 +125,8 @@ fn a_clock_that_is_behind_drops_no_backup() {
     assert_eq!(backups(&lab), 1);
 }
 
-/// The node forgot the producers as it opened the log, so it would have appended their retries again.
+/// The node forgot the producers as it opened the log, so it would have appended their retries
+/// again.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_start_with_a_wrong_clock_forgets_no_producer() {
@@ -153,7 +155,8 @@ fn a_start_with_a_wrong_clock_forgets_no_producer() {
     );
 }
 
-/// The controller counted the topic's deadline from its own time, so the next controller purged the topic at once.
+/// The controller counted the topic's deadline from its own time, so the next controller purged the
+/// topic at once.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_topic_that_is_deleted_under_a_disputed_clock_is_kept() {
@@ -182,7 +185,8 @@ fn a_topic_that_is_deleted_under_a_disputed_clock_is_kept() {
     lab.run("topic restore t", "");
 }
 
-/// The jump makes a backup due. Dated in the future, it would block the later ones, and a restore would take it for the newest.
+/// The jump makes a backup due. Dated in the future, it would block the later ones, and a restore
+/// would take it for the newest.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
 fn a_clock_that_jumps_ahead_causes_no_backup() {

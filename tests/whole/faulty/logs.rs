@@ -7,7 +7,8 @@ use crate::lab::problems::Health as _;
 use crate::lab::{Lab, PATIENCE, copy_directory, until};
 use crate::repair::{all_but, consumed, create, fill, until_in_sync};
 
-/// R12. The follower stayed in sync, and its election deleted the records on the other replicas too.
+/// R12. The follower stayed in sync, and its election deleted the records on the other replicas
+/// too.
 #[test]
 fn a_follower_that_has_deleted_too_much_copies_the_records_again() {
     for (trimmed, start) in [(70, 0), (120, 5)] {

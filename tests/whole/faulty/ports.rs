@@ -23,7 +23,8 @@ fn gated() -> (Lab, Gate, SocketAddr) {
     (lab, gate, behind)
 }
 
-/// N1. The node won the election and fenced the others. As a mere broker, it acknowledged writes into a deleted topic.
+/// N1. The node won the election and fenced the others. As a mere broker, it acknowledged writes
+/// into a deleted topic.
 #[test]
 fn a_node_whose_quorum_port_is_closed_fences_only_itself() {
     let (lab, gate, behind) = gated();
@@ -83,7 +84,8 @@ fn a_leader_that_its_followers_cannot_reach_loses_its_partitions_and_returns() {
     });
 }
 
-/// R14. Sidelining cut off what such a leader had acknowledged, and it went on acknowledging while it stopped.
+/// R14. Sidelining cut off what such a leader had acknowledged, and it went on acknowledging while
+/// it stopped.
 #[test]
 fn an_unreachable_leader_keeps_its_partition_until_its_followers_have_its_records() {
     let mut lab = Lab::three();
@@ -128,7 +130,8 @@ fn an_unreachable_leader_keeps_its_partition_until_its_followers_have_its_record
     );
 }
 
-/// Writes with `acks=all` waited for `replica.lag.time.max.ms`, and health said "healthy" meanwhile.
+/// Writes with `acks=all` waited for `replica.lag.time.max.ms`, and health said "healthy"
+/// meanwhile.
 #[test]
 fn a_follower_replaces_a_connection_that_a_firewall_has_forgotten() {
     let mut lab = Lab::three();

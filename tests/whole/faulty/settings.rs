@@ -28,7 +28,8 @@ fn retention_keeps_more_until_all_nodes_agree() {
     create(&lab, &[3, 1], &[]);
     lab.until_written(3);
     assert_eq!(lab.retained(3), 1);
-    // Node 3 described its own value. A mirror copied that, and the standby deleted the records after its promotion.
+    // Node 3 described its own value. A mirror copied that, and the standby deleted the records
+    // after its promotion.
     let resources = vec![DescribeConfigsResource {
         resource_type: 2,
         resource_name: "t".into(),

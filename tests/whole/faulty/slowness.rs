@@ -71,7 +71,8 @@ fn a_frozen_follower_leaves_the_isr_early_unless_the_operator_has_set_its_sessio
     }
 }
 
-/// It was replaced after a second, and lost the records that it acknowledged while its links were down.
+/// It was replaced after a second, and lost the records that it acknowledged while its links were
+/// down.
 #[test]
 fn a_frozen_leader_keeps_its_partition_until_its_session_ends() {
     let lab = Lab::start_three();

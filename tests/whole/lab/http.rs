@@ -9,7 +9,8 @@ use super::assert_says;
 use super::client::Transport;
 use super::wait::poll;
 
-/// `HOST:PORT` of the listener, from the node's log. The scheme in the log must begin with `scheme`.
+/// `HOST:PORT` of the listener, from the node's log. The scheme in the log must begin with
+/// `scheme`.
 pub(crate) fn http_address(node: &NodeProcess, scheme: &str) -> String {
     let words = format!("health at {scheme}");
     assert_says(node, &[&words]);
@@ -23,7 +24,8 @@ pub(crate) fn http_socket(node: &NodeProcess) -> TcpStream {
     TcpStream::connect(http_address(node, "http")).unwrap()
 }
 
-/// Sends the lines of `head`, an empty line and `body` as the connection's last request, and returns the whole response.
+/// Sends the lines of `head`, an empty line and `body` as the connection's last request, and
+/// returns the whole response.
 pub(crate) fn exchange(mut stream: impl Transport, head: &str, body: &str) -> String {
     stream
         .write_all(format!("{head}\r\nConnection: close\r\n\r\n{body}").as_bytes())
@@ -33,7 +35,8 @@ pub(crate) fn exchange(mut stream: impl Transport, head: &str, body: &str) -> St
     response
 }
 
-/// Sends `request` as it is, and reads one response without waiting for the connection's end. `None` if the node has closed it.
+/// Sends `request` as it is, and reads one response without waiting for the connection's end.
+/// `None` if the node has closed it.
 pub(crate) fn round_trip(stream: &mut dyn Transport, request: &str) -> Option<String> {
     stream.write_all(request.as_bytes()).ok()?;
     next_response(stream)

@@ -23,7 +23,8 @@ impl Lab {
         self
     }
 
-    /// The start of a command line that runs a program with the portable calls and the sockets of macOS.
+    /// The start of a command line that runs a program with the portable calls and the sockets of
+    /// macOS.
     pub(crate) fn like_macos(&self) -> NodeCommand {
         self.compile_library("darwin.so", include_str!("darwin.c"));
         let preload = format!("LD_PRELOAD={}", self.path("darwin.so").display());

@@ -97,7 +97,8 @@ impl Lab {
         IDS.into_iter().zip(&self.quorum).map(peer).collect()
     }
 
-    /// Starts a member in the place of the node `id`, with its data directory and its quorum address.
+    /// Starts a member in the place of the node `id`, with its data directory and its quorum
+    /// address.
     pub(crate) fn start_member(&self, id: i32) -> Member {
         self.start_member_with(id, self.peers())
     }

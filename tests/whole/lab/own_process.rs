@@ -1,7 +1,8 @@
 //! Runs a test in a process of its own.
 //!
-//! A node that `ottla::cli::run` starts inside a test installs the global log subscriber, catches SIGINT and SIGTERM, and raises
-//! the limit of descriptors. After a fatal error it also leaves its threads running. No other test may inherit that.
+//! A node that `ottla::cli::run` starts inside a test installs the global log subscriber, catches
+//! SIGINT and SIGTERM, and raises the limit of descriptors. After a fatal error it also leaves its
+//! threads running. No other test may inherit that.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -9,7 +10,8 @@ use std::{env, thread};
 
 use super::free_address;
 
-/// Set only in the child. The parent picks the address, because the child cannot know which ports other tests hold.
+/// Set only in the child. The parent picks the address, because the child cannot know which ports
+/// other tests hold.
 const ADDRESS: &str = "WHOLE_TEST_ADDRESS";
 
 /// Runs the calling test again in a new process, where `test` is called with a free address.

@@ -1,4 +1,5 @@
-//! Waits for problems to appear in `ottla cluster health` and to leave it. `tests/tidy` requires both waits for every code.
+//! Waits for problems to appear in `ottla cluster health` and to leave it. `tests/tidy` requires
+//! both waits for every code.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ pub(crate) trait Health {
     /// What `ottla cluster health --json` prints.
     fn health(&self) -> Value;
 
-    /// Waits for a problem that affects a resource whose text starts with `affected`, and returns it.
+    /// Waits for a problem that affects a resource whose text starts with `affected`, and returns
+    /// it.
     #[track_caller]
     fn until_problem(&self, code: &str, affected: &str) -> Value {
         let find = |health: &Value| {

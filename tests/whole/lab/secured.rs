@@ -10,7 +10,8 @@ pub(crate) const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 /// The setting that creates the user `admin`.
 pub(crate) const ADMINISTRATOR: &str = "admin.password.file={}/admin.txt";
-/// Of every user here. No log may hold it (A3). One letter is outside ASCII, so that encodings matter.
+/// Of every user here. No log may hold it (A3). One letter is outside ASCII, so that encodings
+/// matter.
 pub(crate) const PASSWORD: &str = "the correct horse's b\u{e4}ttery";
 /// The settings that every node of a lab with keys gets.
 pub(super) const STORES: [&str; 2] = [

@@ -35,8 +35,8 @@ pub(super) fn poll<T>(attempt: impl FnMut() -> Result<T, String>) -> T {
 
 /// Like [`poll`], with at least `pause_min` between two attempts.
 ///
-/// An attempt that starts a process would keep a core busy for the whole wait. So the pause after a slow attempt grows, but only to an
-/// eighth of the time that has passed.
+/// An attempt that starts a process would keep a core busy for the whole wait. So the pause after a
+/// slow attempt grows, but only to an eighth of the time that has passed.
 #[track_caller]
 pub(super) fn poll_with_pause<T>(
     pause_min: Duration,

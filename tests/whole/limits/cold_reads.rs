@@ -1,4 +1,5 @@
-//! A data core does not read what may have to come from the disk. The kernel counts the bytes that each thread reads.
+//! A data core does not read what may have to come from the disk. The kernel counts the bytes that
+//! each thread reads.
 
 use std::fs;
 
@@ -80,7 +81,8 @@ fn look_up_all(client: &mut Client) {
     });
 }
 
-/// A fetch of 600 small partitions, or a lookup by time in them, was read entirely on the core, whose producers waited for seconds.
+/// A fetch of 600 small partitions, or a lookup by time in them, was read entirely on the core,
+/// whose producers waited for seconds.
 #[test]
 fn a_core_only_sends_the_records_of_logs_that_were_closed() {
     let mut lab = Lab::with(&["num.network.threads=1"]);

@@ -18,7 +18,8 @@ fn is_served(client: &mut Client) -> bool {
     answer.is_some()
 }
 
-/// The leak took every descriptor: no segment could be opened, probes got no answer, and health blamed the node's address.
+/// The leak took every descriptor: no segment could be opened, probes got no answer, and health
+/// blamed the node's address.
 #[test]
 fn leaked_connections_leave_room_for_logs_peers_and_probes() {
     ottla_platform::process::raise_descriptor_limit().unwrap();

@@ -63,7 +63,8 @@ fn shows_metrics(lab: &Lab, lines: &[&str]) {
     shows(&http_address(lab.node(1), "http://"), "/metrics", lines);
 }
 
-/// All groups shared the time of one scrape in no order, so the lag of any group could be missing, and nothing said so.
+/// All groups shared the time of one scrape in no order, so the lag of any group could be missing,
+/// and nothing said so.
 #[test]
 fn abandoned_groups_are_counted_and_do_not_hide_the_lag_of_an_active_one() {
     let lab = Lab::with(&FEW_PARTITIONS);

@@ -1,4 +1,5 @@
-//! X8: once the source has contradicted the copy, neither records nor rights follow it until an operator decides.
+//! X8: once the source has contradicted the copy, neither records nor rights follow it until an
+//! operator decides.
 
 use ottla_jepsen::launch::NodeCommand;
 
@@ -31,7 +32,8 @@ fn await_problem(lab: &Lab, words: &str) {
     );
 }
 
-/// The mirror compared only the logs, and copied the snapshot's ACLs. No record is lost here, so only the metadata show the snapshot.
+/// The mirror compared only the logs, and copied the snapshot's ACLs. No record is lost here, so
+/// only the metadata show the snapshot.
 #[test]
 fn a_snapshot_of_the_source_undoes_no_revocation() {
     let (mut source, target) = pair();
@@ -61,7 +63,8 @@ fn a_snapshot_of_the_source_undoes_no_revocation() {
     await_records(&target, "a\nb\n");
 }
 
-/// A cluster's incarnation was its id, which a configuration can repeat. The mirror then deleted the only copy of the ACLs.
+/// A cluster's incarnation was its id, which a configuration can repeat. The mirror then deleted
+/// the only copy of the ACLs.
 #[test]
 fn a_source_that_starts_empty_with_its_old_id_takes_no_rights_away() {
     let mut source = Lab::alone();

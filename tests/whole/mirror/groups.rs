@@ -122,7 +122,8 @@ fn finished_jobs_stay_finished_behind_a_delayed_one() {
         "an equal state is not written again"
     );
 
-    // From here on, the leader may save the state at any time, because it has a delayed job to look after.
+    // From here on, the leader may save the state at any time, because it has a delayed job to look
+    // after.
     target.run("mirror promote m", "");
     let mut successor = Member::join(&target, 1, "two");
     assert_eq!(successor.take(1), "d1");
@@ -130,7 +131,8 @@ fn finished_jobs_stay_finished_behind_a_delayed_one() {
     assert_eq!(successor.take(1), "a2");
 }
 
-/// Equal offsets counted as settled, although the workers could not have joined the copied consumer group.
+/// Equal offsets counted as settled, although the workers could not have joined the copied consumer
+/// group.
 #[test]
 fn a_queue_replaces_the_copy_of_a_consumer_group_and_no_other_group() {
     let source = source();
@@ -204,7 +206,8 @@ fn a_standby_has_only_the_groups_of_its_source_also_after_a_switch_with_members(
     assert_eq!(offsets(&east).as_array().unwrap().len(), 1);
 }
 
-/// A forced promotion left the offsets of an exactly-once job ahead of its output, and named no group.
+/// A forced promotion left the offsets of an exactly-once job ahead of its output, and named no
+/// group.
 #[test]
 fn offsets_wait_for_a_lagging_output_or_a_forced_promotion_names_their_group() {
     const THROTTLE: &str = "--throttle 100KiB";

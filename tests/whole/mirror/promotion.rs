@@ -35,7 +35,8 @@ fn produce_as_seven(lab: &Lab, value: &str) -> i64 {
     offset
 }
 
-/// X2 and X3. Both clusters count their producers from 0, so a new batch could pass for the repeat of a mirrored one.
+/// X2 and X3. Both clusters count their producers from 0, so a new batch could pass for the repeat
+/// of a mirrored one.
 #[test]
 fn after_a_promotion_neither_producers_nor_epochs_collide_with_the_sources() {
     let source = source();
@@ -138,7 +139,8 @@ fn force_aborts_open_transactions_and_a_reversal_sets_the_extra_records_aside() 
     assert!(String::from_utf8_lossy(&aside.collect::<Vec<_>>()).contains("extra"));
 }
 
-/// The restored topic stayed read-only, and its writers were told to promote a mirror that no longer existed.
+/// The restored topic stayed read-only, and its writers were told to promote a mirror that no
+/// longer existed.
 #[test]
 fn a_copy_that_is_restored_after_its_mirror_was_deleted_is_writable() {
     let mut source = source();
@@ -152,7 +154,8 @@ fn a_copy_that_is_restored_after_its_mirror_was_deleted_is_writable() {
     assert_eq!(read(&target), "a\nb\nc\n");
 }
 
-/// Nothing compared the users, so one whom the source had deleted could log in again after a switch.
+/// Nothing compared the users, so one whom the source had deleted could log in again after a
+/// switch.
 #[test]
 fn a_promotion_names_the_users_that_differ() {
     let source = source();

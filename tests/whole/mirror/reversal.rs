@@ -65,7 +65,8 @@ fn topics_that_cannot_be_cut_are_kept_and_copied_again() {
         ],
     );
     west.run("produce renewed", "new\n");
-    // The settings do not show whether the cleaner was allowed to remove this tombstone in the meantime.
+    // The settings do not show whether the cleaner was allowed to remove this tombstone in the
+    // meantime.
     west.run("produce purged -K : -Z", "1:\n");
     run_all(
         &east,
@@ -269,7 +270,8 @@ fn switches_can_be_repeated_and_keep_the_rights_that_were_set_last() {
     }
 }
 
-/// Returns a source, its promoted copy, and a consumer at the source that has read a record which the copy lacks.
+/// Returns a source, its promoted copy, and a consumer at the source that has read a record which
+/// the copy lacks.
 fn failover_with_member_ahead() -> (Lab, Lab, Child) {
     let east = source();
     let west = mirror_of(&east);
@@ -284,7 +286,8 @@ fn failover_with_member_ahead() -> (Lab, Lab, Child) {
     (east, west, member)
 }
 
-/// The source finishes the order of a switch that was killed. The next run failed with "already exists" if that happened after its start.
+/// The source finishes the order of a switch that was killed. The next run failed with "already
+/// exists" if that happened after its start.
 #[test]
 fn a_switch_succeeds_if_another_run_reverses_the_source_first() {
     let (east, west, member) = failover_with_member_ahead();
@@ -434,7 +437,8 @@ fn a_drill_between_sites_with_different_defaults_pins_no_setting() {
     }
 }
 
-/// The reversal stayed in the topic's state, and cut the records of the new partition off again and again.
+/// The reversal stayed in the topic's state, and cut the records of the new partition off again and
+/// again.
 #[test]
 fn a_reversal_leaves_no_state_and_added_partitions_are_copied() {
     let east = source();

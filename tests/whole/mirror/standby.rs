@@ -50,7 +50,8 @@ fn topic_id(lab: &Lab) -> Value {
     id
 }
 
-/// An ordinary mirror took a Deny of Write for a fence, and needed every deletion to be repeated by hand.
+/// An ordinary mirror took a Deny of Write for a fence, and needed every deletion to be repeated by
+/// hand.
 #[test]
 fn a_standby_follows_every_change_and_keeps_deleted_topics_restorable() {
     let east = guarded();
@@ -212,7 +213,8 @@ fn a_standby_follows_a_topic_that_is_restored_under_another_name() {
     verified(&west);
 }
 
-/// A topic that was created after a switch got the standby's retention, and no command had mentioned that.
+/// A topic that was created after a switch got the standby's retention, and no command had
+/// mentioned that.
 #[test]
 fn creation_status_and_switch_name_a_default_that_differs() {
     let east = source();

@@ -55,7 +55,8 @@ fn a_source_that_has_lost_records_or_made_the_topic_anew_stops_the_copy() {
     assert_eq!(read(&target), "a\nb\nc\nd\n");
 }
 
-/// The mirror judged by the source's present setting, and called a copy with the deleted key complete.
+/// The mirror judged by the source's present setting, and called a copy with the deleted key
+/// complete.
 #[test]
 fn a_purge_of_tombstones_during_a_pause_stops_the_mirror() {
     let source = node(&["log.cleaner.backoff.ms=20"]);
@@ -98,7 +99,8 @@ fn compaction_past_a_paused_mirror_stops_it() {
     await_partition(&target, "lag", 0);
 }
 
-/// The sync notices that the source's metadata have gone back. Once that is accepted, only the records can show the fork.
+/// The sync notices that the source's metadata have gone back. Once that is accepted, only the
+/// records can show the fork.
 fn accept_source(lab: &Lab) {
     until_answer(
         || status(lab).to_string(),
@@ -111,14 +113,16 @@ fn accept_source(lab: &Lab) {
     );
 }
 
-/// The source used its leader epoch for a second time, so the mirror joined the two histories and called the copy complete.
+/// The source used its leader epoch for a second time, so the mirror joined the two histories and
+/// called the copy complete.
 #[test]
 fn a_source_with_other_records_halts_the_mirror_until_the_topic_is_deleted() {
     let mut source = source();
     source.run("topic create u -p 1", "");
     source.run("produce u", "1\n");
     take_snapshot(&mut source);
-    // The mirror notices the rollback only if it has seen metadata that are newer than the snapshot.
+    // The mirror notices the rollback only if it has seen metadata that are newer than the
+    // snapshot.
     let target = mirror_of(&source);
     source.run("produce t", "undone\n");
     await_records(&target, "a\nb\nundone\n");

@@ -1,5 +1,5 @@
-//! W1 and W2 from outside: whatever a client sends, the node answers with the right error code or closes the
-//! connection, and goes on serving others.
+//! W1 and W2 from outside: whatever a client sends, the node answers with the right error code or
+//! closes the connection, and goes on serving others.
 
 use std::borrow::Cow;
 

@@ -135,7 +135,8 @@ fn the_latest_value_of_each_key_is_served_throughout() {
     }
 }
 
-/// Whether a segment of `t-0` on this node has these bytes. `None` if a file was replaced meanwhile.
+/// Whether a segment of `t-0` on this node has these bytes. `None` if a file was replaced
+/// meanwhile.
 fn stores(lab: &Lab, id: i32, text: &str) -> Option<bool> {
     let mut is_found = false;
     for entry in fs::read_dir(lab.data(id).join("t-0")).ok()? {

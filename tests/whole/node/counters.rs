@@ -5,7 +5,8 @@ use rustix::process::Signal;
 use crate::lab::run::signal;
 use crate::lab::{Lab, PATIENCE};
 
-/// The place of a process that was killed is taken by the next one: that is a fence, and nobody else.
+/// The place of a process that was killed is taken by the next one: that is a fence, and nobody
+/// else.
 #[test]
 fn a_signal_asks_for_the_counters() {
     let mut lab = Lab::start();

@@ -1,4 +1,5 @@
-//! What an acknowledgement promises over the death of the process, and what a stop and a start keep.
+//! What an acknowledgement promises over the death of the process, and what a stop and a start
+//! keep.
 
 use std::borrow::Cow;
 
@@ -175,8 +176,9 @@ fn greeting(software: &str) -> ApiVersionsRequest<'_> {
     }
 }
 
-/// A producer's first batch failed at the old leader, and its second batch reached the new leader before the retry. The leader appended
-/// it, so librdkafka reported the first batch as delivered too.
+/// A producer's first batch failed at the old leader, and its second batch reached the new leader
+/// before the retry. The leader appended it, so librdkafka reported the first batch as delivered
+/// too.
 #[test]
 fn a_batch_cannot_overtake_the_first_batch_of_its_producer() {
     let lab = Lab::start();
@@ -196,8 +198,8 @@ fn a_batch_cannot_overtake_the_first_batch_of_its_producer() {
     assert_eq!(consume(&mut client, "t"), ["first", "second", "forgotten"]);
 }
 
-/// The leader refused a forgotten `KafkaJS` producer, which names no software. The client then reused the sequence numbers of its request's
-/// other partitions, and lost an acknowledged record.
+/// The leader refused a forgotten `KafkaJS` producer, which names no software. The client then
+/// reused the sequence numbers of its request's other partitions, and lost an acknowledged record.
 #[test]
 fn only_clients_that_need_it_must_retry_a_first_batch() {
     let lab = Lab::start();

@@ -13,7 +13,8 @@ use crate::lab::client::Client;
 use crate::lab::records::{batch, create_topic, produce};
 use crate::lab::{in_own_process, until};
 
-/// The quorum's log could not be synced: whatever was written since is in doubt, so nothing is flushed or marked clean.
+/// The quorum's log could not be synced: whatever was written since is in doubt, so nothing is
+/// flushed or marked clean.
 #[test]
 fn a_failed_sync_of_the_quorum_log_ends_the_node_without_a_clean_marker() {
     in_own_process(|address| {
@@ -62,7 +63,8 @@ fn assert_ends(address: SocketAddr, data: &SimDisk, quorum: &SimDisk, failing: &
         assert!(!node.is_finished(), "the node did not start");
         TcpStream::connect(address).is_ok()
     });
-    // It listens a moment before the controller lets it in, and has no broker to place a topic on until then.
+    // It listens a moment before the controller lets it in, and has no broker to place a topic on
+    // until then.
     while create_topic(&mut Client::connect(address), "t").code() != 0 {
         assert!(!node.is_finished(), "the node ended");
     }

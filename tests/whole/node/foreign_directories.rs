@@ -1,5 +1,5 @@
-//! A data directory that is not ottla's is refused, and left as it is: Apache Kafka's partitions were once renamed to
-//! `...-stray`, and Kafka did not start there again.
+//! A data directory that is not ottla's is refused, and left as it is: Apache Kafka's partitions
+//! were once renamed to `...-stray`, and Kafka did not start there again.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -42,7 +42,8 @@ fn tree(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// A start with this directory is refused with these words, alone and as the second of two, and changes nothing.
+/// A start with this directory is refused with these words, alone and as the second of two, and
+/// changes nothing.
 fn assert_left_alone(data: &Path, words: &[&str]) {
     let before = tree(data);
     let path = data.to_str().unwrap();
@@ -140,8 +141,8 @@ fn a_directory_that_kafka_has_locked() {
     assert_refused(&start(&data, &[]), &["data", "another process"]);
 }
 
-/// A start that is refused for the sake of the second directory cost the first one the proof of its clean stop: all its
-/// logs were scanned.
+/// A start that is refused for the sake of the second directory cost the first one the proof of its
+/// clean stop: all its logs were scanned.
 #[test]
 fn a_refused_start_leaves_a_clean_stop_clean() {
     let mut lab = Lab::start();

@@ -30,7 +30,8 @@ fn small_node(settings: &[&str]) -> Lab {
     lab
 }
 
-/// Starts lookups with bodies of `length` bytes, until one is refused. Returns those that the node waits for, and the refusal.
+/// Starts lookups with bodies of `length` bytes, until one is refused. Returns those that the node
+/// waits for, and the refusal.
 fn fill_queue(lab: &Lab, length: usize) -> (Vec<TcpStream>, String) {
     let head = lookup(&format!("Expect: 100-continue\r\nContent-Length: {length}"));
     let mut invited = Vec::new();

@@ -68,8 +68,8 @@ fn a_directory_of_a_newer_format() {
     assert_refused(&output, &["99", "newer ottla"]);
 }
 
-/// A node alone whose quorum's log was gone began a second history under the old cluster's name, and set every
-/// partition aside as a stray.
+/// A node alone whose quorum's log was gone began a second history under the old cluster's name,
+/// and set every partition aside as a stray.
 #[test]
 fn a_directory_whose_quorum_log_is_gone() {
     let mut lab = Lab::start();
@@ -79,7 +79,8 @@ fn a_directory_whose_quorum_log_is_gone() {
     assert_refused(&start(&data, &[]), &["raft", "which is gone"]);
 }
 
-/// The first directory holds the quorum's log: with another one there, the log seems never to have been.
+/// The first directory holds the quorum's log: with another one there, the log seems never to have
+/// been.
 #[test]
 fn directories_in_another_order() {
     let mut lab = Lab::start();

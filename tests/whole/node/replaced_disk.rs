@@ -6,7 +6,8 @@ use crate::lab::http::{http_address, shows};
 use crate::lab::{Lab, free_address};
 use crate::repair::create;
 
-/// The proof that the store had worked lay on the old disk. A partition without another replica then kept the node unready.
+/// The proof that the store had worked lay on the old disk. A partition without another replica
+/// then kept the node unready.
 #[test]
 fn a_known_broker_gets_ready_while_the_store_is_down_and_a_new_one_is_refused() {
     let quorum = crate::lab::free_addresses();

@@ -1,4 +1,5 @@
-//! Retention and compaction that have stopped. Each test runs the command that the problem names as its cure.
+//! Retention and compaction that have stopped. Each test runs the command that the problem names as
+//! its cure.
 
 use ottla::clock::wall;
 use ottla::wire::error_code::ErrorCode;
@@ -17,7 +18,8 @@ fn cure(problem: &Value) -> &str {
     command.strip_prefix("ottla ").unwrap()
 }
 
-/// Only `ottla txn list --hanging` showed such a transaction, while the compacted log behind it kept growing.
+/// Only `ottla txn list --hanging` showed such a transaction, while the compacted log behind it
+/// kept growing.
 #[test]
 fn a_transaction_that_no_timeout_ends_is_reported_until_it_is_aborted() {
     let lab = Lab::with(&[
@@ -32,7 +34,8 @@ fn a_transaction_that_no_timeout_ends_is_reported_until_it_is_aborted() {
     lab.until_cured("transaction-hanging");
 }
 
-/// One timestamp in microseconds stopped a partition's retention or compaction, and nothing said so.
+/// One timestamp in microseconds stopped a partition's retention or compaction, and nothing said
+/// so.
 #[test]
 fn a_timestamp_in_the_future_is_reported_until_the_clean_up_can_go_on() {
     let lab = Lab::with(&[

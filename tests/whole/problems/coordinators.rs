@@ -39,7 +39,8 @@ fn groups_have_no_coordinator_without_their_topic_or_with_a_hole_in_it() {
     lab.until_problem("records-lost", "partition:__consumer_offsets-0");
     let problem = lab.until_problem("coordinator-unavailable", "partition:__consumer_offsets-0");
     lab.run("log repair --skip-lost --yes", "");
-    // The coordinator waited for a timer after the repair. The first request may overtake the news of the repair.
+    // The coordinator waited for a timer after the repair. The first request may overtake the news
+    // of the repair.
     lab.run(
         "consume __consumer_offsets --from-beginning -n 1 --json",
         "",

@@ -32,7 +32,8 @@ fn listed(client: &mut Client) -> Value {
     })
 }
 
-/// A thread that could not be started was logged once, and the node did none of its work until a restart.
+/// A thread that could not be started was logged once, and the node did none of its work until a
+/// restart.
 #[test]
 fn a_job_that_lacks_descriptors_is_reported_and_starts_once_it_has_them() {
     let lab = Lab::start();

@@ -26,7 +26,8 @@ fn settings_without_an_effect_are_reported_until_they_are_corrected() {
     lab.until_cured("setting-unsafe");
 }
 
-/// A topic that came from Kafka with `flush.messages` lost its protection against power failures without a warning.
+/// A topic that came from Kafka with `flush.messages` lost its protection against power failures
+/// without a warning.
 #[test]
 fn whoever_counts_on_flush_messages_is_told_that_only_flush_on_ack_waits() {
     let lab = Lab::with(&[]);

@@ -7,7 +7,8 @@ use crate::lab::{Lab, until};
 use crate::repair::create;
 use crate::tiering::{ALL_REMOTE, SETTINGS, chunks, until_local_start};
 
-/// After a restart the next backup built on the lost object again, and `backup status` called it healthy.
+/// After a restart the next backup built on the lost object again, and `backup status` called it
+/// healthy.
 #[test]
 fn a_lost_object_is_found_again_after_a_restart() {
     let mut lab = Lab::with(&SETTINGS);

@@ -5,7 +5,8 @@ use std::process::Command;
 use super::page::{Page, escape, link};
 use crate::lab::OTTLA;
 
-/// Flags that the page lists once. They replace the flags of a command that has all of them, with the same descriptions.
+/// Flags that the page lists once. They replace the flags of a command that has all of them, with
+/// the same descriptions.
 struct SharedFlags {
     title: &'static str,
     entries: Vec<Entry>,
@@ -80,7 +81,8 @@ fn unindent(text: &str) -> String {
     text.lines().map(str::trim).collect::<Vec<_>>().join("\n")
 }
 
-/// An entry is indented by at most six columns, and the rest of its description by more. A heading is not indented.
+/// An entry is indented by at most six columns, and the rest of its description by more. A heading
+/// is not indented.
 fn parse_entries(block: &str, entries: &mut Vec<Entry>) {
     for line in block.lines().filter(|line| line.starts_with(' ')) {
         let content = line.trim();

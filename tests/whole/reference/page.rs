@@ -45,7 +45,8 @@ impl Page {
         self.blocks.push(format!("```{language}\n{text}\n```"));
     }
 
-    /// Adds a section that starts with a list, and keeps the paragraphs that follow that list in the stored page.
+    /// Adds a section that starts with a list, and keeps the paragraphs that follow that list in
+    /// the stored page.
     pub(super) fn section_with_notes(&mut self, title: &str, items: &[String]) {
         self.heading(2, title);
         self.list(items);
@@ -81,7 +82,8 @@ fn before_next_section(text: &str) -> &str {
 
 /// Breaks `text` into lines, and indents all but the first.
 fn wrap(text: &str, indent: &str) -> String {
-    // At the start of a line, these words would begin a list or a quotation, so they stay with the word before them.
+    // At the start of a line, these words would begin a list or a quotation, so they stay with the
+    // word before them.
     let is_marker = |word: &str| {
         let is_number = word
             .strip_suffix(['.', ')'])
@@ -104,7 +106,8 @@ fn wrap(text: &str, indent: &str) -> String {
     lines.join("\n")
 }
 
-/// Protects the characters of a plain text that Markdown would interpret. Text between backticks stays code.
+/// Protects the characters of a plain text that Markdown would interpret. Text between backticks
+/// stays code.
 pub(super) fn escape(text: &str) -> String {
     let mut escaped = String::new();
     let mut is_code = false;

@@ -21,8 +21,9 @@ fn assert_jumped(answer: &Value) {
     );
 }
 
-/// A node repeats a call for eight seconds, but the controller may notice a death only when the broker's session ends, after nine.
-/// So the registry may be unavailable, but only after those eight seconds.
+/// A node repeats a call for eight seconds, but the controller may notice a death only when the
+/// broker's session ends, after nine. So the registry may be unavailable, but only after those
+/// eight seconds.
 fn call_during_failover(lab: &Lab, node: i32, line: &str) -> Value {
     let began = mono();
     let answer = call(lab, node, line);

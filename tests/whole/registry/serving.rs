@@ -20,7 +20,8 @@ fn a_broker_tells_its_cluster_and_its_version() {
     );
 }
 
-/// Two of the three brokers pass each call on. The schema is just large enough for the threads for large schemas.
+/// Two of the three brokers pass each call on. The schema is just large enough for the threads for
+/// large schemas.
 #[test]
 fn every_broker_finds_a_large_schema_as_java_prints_it() {
     let lab = Lab::start_three();

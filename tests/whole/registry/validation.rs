@@ -58,7 +58,8 @@ fn a_topic_takes_only_the_ids_of_its_subject() {
     assert_eq!(refused.code(), 1, "{said}");
     assert!(said.contains("The key has no schema id"), "{said}");
     assert!(said.contains("add `--key-schema t-key`"), "{said}");
-    // A record without a key needs no id there. This batch is too large for a data core to look into.
+    // A record without a key needs no id there. This batch is too large for a data core to look
+    // into.
     let large = "x".repeat(600_000);
     lab.run("produce t --compression zstd", &(value(3) + &large));
     lab.try_run("produce t --compression zstd", &(value(9) + &large))

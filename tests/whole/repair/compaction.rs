@@ -1,4 +1,5 @@
-//! R10: compaction keeps a tombstone or a transaction marker until every replica has cleaned past it.
+//! R10: compaction keeps a tombstone or a transaction marker until every replica has cleaned past
+//! it.
 
 use std::io::Write as _;
 
@@ -63,8 +64,8 @@ fn keys(lab: &Lab, node: i32) -> Vec<String> {
     keys
 }
 
-/// The other replicas removed the tombstone and the abort marker while one was down. That one then kept the deleted value, and
-/// served the aborted record as committed.
+/// The other replicas removed the tombstone and the abort marker while one was down. That one then
+/// kept the deleted value, and served the aborted record as committed.
 #[test]
 fn a_replica_that_was_down_still_gets_the_tombstone_and_the_marker() {
     let mut lab = Lab::three();

@@ -55,7 +55,8 @@ impl Crashed {
     }
 }
 
-/// The replica was in sync with itself at once, which ended its doubt, and no command showed the loss.
+/// The replica was in sync with itself at once, which ended its doubt, and no command showed the
+/// loss.
 #[test]
 fn the_loss_of_the_write_ahead_log_is_reported_with_its_first_offset() {
     let crashed = crash();
@@ -90,7 +91,8 @@ fn the_loss_of_the_write_ahead_log_is_reported_with_its_first_offset() {
     lab.until_cured("records-in-doubt");
 }
 
-/// The only replica leads before its log is scanned, so the cluster was healthy just before the scan found lost records.
+/// The only replica leads before its log is scanned, so the cluster was healthy just before the
+/// scan found lost records.
 #[test]
 fn a_node_is_not_healthy_before_it_has_scanned_its_logs() {
     let mut lab = crash().lab;

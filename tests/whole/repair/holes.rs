@@ -57,7 +57,8 @@ fn two_damaged(on_1: &[i64], on_2: &[i64]) -> (Lab, Vec<u8>) {
     (lab, whole)
 }
 
-/// The scrubber may reach the second damaged segment while the first one is being patched. That finding used to be forgotten.
+/// The scrubber may reach the second damaged segment while the first one is being patched. That
+/// finding used to be forgotten.
 #[test]
 fn two_replicas_that_are_damaged_in_different_places_repair_each_other() {
     let (lab, whole) = two_damaged(&[10, 60], &[11, 70, 110]);
@@ -88,7 +89,8 @@ fn where_the_damage_of_two_replicas_overlaps_only_the_overlap_is_lost() {
     });
 }
 
-/// The journal did not hear of the syncs, so recovery took the missing records for an unfinished write and reused their offsets.
+/// The journal did not hear of the syncs, so recovery took the missing records for an unfinished
+/// write and reused their offsets.
 #[test]
 fn records_that_were_synced_before_a_crash_are_named_as_lost_without_a_reader() {
     let mut lab = Lab::start();
@@ -139,7 +141,8 @@ fn a_single_node_names_its_loss_once_and_skips_it_on_request() {
     assert_eq!(skip(&lab, 1, false), Ok(Vec::new()));
 }
 
-/// The new replica cannot get past the hole at the start of the log, so it has no log when the leader asks it.
+/// The new replica cannot get past the hole at the start of the log, so it has no log when the
+/// leader asks it.
 #[test]
 fn a_replica_without_a_log_confirms_a_loss() {
     let mut lab = Lab::start_three();
@@ -171,8 +174,9 @@ fn damaged_without_donor() -> Lab {
     lab
 }
 
-/// Node 2 takes over when it returns. Node 1's only answer from it was an order to truncate, after which the fetch session left the
-/// idle partition out, so node 1 never learned that it was aligned and never asked for its hole.
+/// Node 2 takes over when it returns. Node 1's only answer from it was an order to truncate, after
+/// which the fetch session left the idle partition out, so node 1 never learned that it was aligned
+/// and never asked for its hole.
 #[test]
 fn offsets_are_not_skipped_while_a_replica_that_may_have_them_is_down() {
     let mut lab = damaged_without_donor();

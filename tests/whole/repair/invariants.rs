@@ -10,7 +10,8 @@ use crate::lab::problems::Health as _;
 use crate::lab::records::{batch, produce};
 use crate::lab::{Lab, assert_says, until};
 
-/// Gives the last batch of a stopped node's log the leader epoch 1000, which breaks R5. The CRC does not cover that field.
+/// Gives the last batch of a stopped node's log the leader epoch 1000, which breaks R5. The CRC
+/// does not cover that field.
 pub(crate) fn break_invariant(lab: &Lab, node: i32) {
     let path = segments(lab, node).pop().unwrap();
     let mut bytes = fs::read(&path).unwrap();

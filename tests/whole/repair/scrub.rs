@@ -56,7 +56,8 @@ fn a_scheduled_scrub_continues_after_a_restart() {
     let whole = stored(&lab, 1).len();
     let topic = shown(&lab, 1).unwrap().id;
     lab.stop(1);
-    // The pass started when the node did, and was interrupted at offset 90 (docs/formats/scrub-progress.md).
+    // The pass started when the node did, and was interrupted at offset 90
+    // (docs/formats/scrub-progress.md).
     let path = lab.data(1).join("scrub-progress");
     let mut bytes = fs::read(&path).unwrap();
     bytes.truncate(20);

@@ -194,7 +194,8 @@ fn administrative_acts_are_recorded_before_they_are_answered() {
     );
 }
 
-/// A1: under another name, a restored topic could be read by users whom the ACLs of its old name keep out.
+/// A1: under another name, a restored topic could be read by users whom the ACLs of its old name
+/// keep out.
 #[test]
 fn restoring_and_purging_need_permissions_on_the_old_name() {
     let any_disk = "delete.topic.retention.free.percent=0";

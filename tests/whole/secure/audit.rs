@@ -15,7 +15,8 @@ use crate::lab::run::finish;
 use crate::lab::secured::AUTHORIZER;
 use crate::lab::{Lab, until_answer};
 
-/// Whether every request of the API must be recorded. There is no wildcard, so whoever adds an API has to decide.
+/// Whether every request of the API must be recorded. There is no wildcard, so whoever adds an API
+/// has to decide.
 const fn is_administrative(api: ApiKey) -> bool {
     use ApiKey as A;
     match api {
@@ -144,7 +145,8 @@ fn state(lab: &Lab) -> String {
     digest.to_owned() + &page("/debug/settings.jsonl")
 }
 
-/// Does something, and returns whether the state has changed and the lines that were written meanwhile.
+/// Does something, and returns whether the state has changed and the lines that were written
+/// meanwhile.
 fn observe(lab: &Lab, act: impl FnOnce()) -> (bool, Vec<Value>) {
     let before = state(lab);
     let count = lines(lab).len();
@@ -234,7 +236,8 @@ fn every_change_that_succeeds_has_its_line() {
     assert!(has_changed && written[0]["target"] == "Topic:automatic");
 }
 
-/// The error message quoted the principal and no longer fitted, so there was neither a response nor a line for the other ACL.
+/// The error message quoted the principal and no longer fitted, so there was neither a response nor
+/// a line for the other ACL.
 #[test]
 fn a_change_beside_an_overlong_error_is_answered_and_recorded() {
     let lab = audited();
@@ -261,7 +264,8 @@ fn a_change_beside_an_overlong_error_is_answered_and_recorded() {
     );
 }
 
-/// An operator aborts a transaction and resets offsets with the requests of ordinary clients, which were never recorded.
+/// An operator aborts a transaction and resets offsets with the requests of ordinary clients, which
+/// were never recorded.
 #[test]
 fn an_abort_and_a_reset_are_recorded_but_the_work_of_applications_is_not() {
     let lab = audited();

@@ -22,8 +22,8 @@ fn assert_reads(lab: &Lab, topic: &str, values: &[String]) {
     assert!(read == values, "the topic {topic} has other records");
 }
 
-/// All topics have batches of the same sizes at the same positions. There are more clients than buffers for verification, and the
-/// small socket buffer interrupts each response.
+/// All topics have batches of the same sizes at the same positions. There are more clients than
+/// buffers for verification, and the small socket buffer interrupts each response.
 #[test]
 fn clients_of_one_thread_get_only_the_records_of_their_own_topics() {
     let mut lab = secured(

@@ -1,4 +1,5 @@
-//! Who may do what through the console's API. The proofs in `tests/proofs/console` try the pages in a browser.
+//! Who may do what through the console's API. The proofs in `tests/proofs/console` try the pages in
+//! a browser.
 
 use ottla_jepsen::launch::NodeProcess;
 use serde_json::{Value, json};
@@ -93,7 +94,8 @@ fn a_user_does_what_the_acls_allow_until_the_password_changes() {
     assert_eq!(post(node, "run", &admin, &list).0, 401);
 }
 
-/// Listeners with SASL ignore `ssl.client.auth`, and yet a certificate that it asked for signed in to the console.
+/// Listeners with SASL ignore `ssl.client.auth`, and yet a certificate that it asked for signed in
+/// to the console.
 #[test]
 fn a_certificate_signs_in_only_if_the_http_listener_itself_asks_for_one() {
     for (setting, expected) in [

@@ -1,4 +1,5 @@
-//! The HTTP listener lets nobody in whom the client listeners would keep out, and answers probes whatever strangers do.
+//! The HTTP listener lets nobody in whom the client listeners would keep out, and answers probes
+//! whatever strangers do.
 
 use std::io::Read as _;
 use std::net::{TcpListener, TcpStream};
@@ -152,7 +153,8 @@ fn silent_connections_make_room_for_a_probe() {
     logged_in(Client::connect(node.address()), "admin");
 }
 
-/// In a pod, the certificate does not name the loopback address, and the working directory is read-only.
+/// In a pod, the certificate does not name the loopback address, and the working directory is
+/// read-only.
 #[test]
 fn a_bundle_is_made_over_loopback_from_a_read_only_directory() {
     let lab = secured("SSL", &["http.listener=https://127.0.0.1:0"]);
@@ -176,7 +178,8 @@ fn a_bundle_is_made_over_loopback_from_a_read_only_directory() {
     bundle("other-ca.pem").assert_failed(&["not signed"]);
 }
 
-/// An overloaded node gives up the handshake. Its operator was told that the listener does not speak TLS.
+/// An overloaded node gives up the handshake. Its operator was told that the listener does not
+/// speak TLS.
 #[test]
 fn a_listener_that_hangs_up_is_not_called_plain() {
     let lab = Lab::alone().with_keys();

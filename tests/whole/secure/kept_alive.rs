@@ -1,4 +1,5 @@
-//! An HTTP connection that is kept alive does not outlive the login or the certificate with which it began.
+//! An HTTP connection that is kept alive does not outlive the login or the certificate with which
+//! it began.
 
 use super::listen;
 use super::sasl::{SCRAM, create_user, log_in, login};

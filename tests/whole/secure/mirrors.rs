@@ -160,7 +160,8 @@ fn a_reference_replaces_a_stored_key() {
     until_gone(&target, part);
 }
 
-/// Serves short-lived tokens to `id:right` at `/token`, and redirects everything else there. Returns its URL and the forms that it got.
+/// Serves short-lived tokens to `id:right` at `/token`, and redirects everything else there.
+/// Returns its URL and the forms that it got.
 fn token_endpoint() -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());

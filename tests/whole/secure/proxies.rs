@@ -1,9 +1,11 @@
-//! The console's calls as a proxy passes them on. The proof `console/behind-nginx` uses a real proxy and a browser.
+//! The console's calls as a proxy passes them on. The proof `console/behind-nginx` uses a real
+//! proxy and a browser.
 
 use crate::lab::Lab;
 use crate::lab::http::{exchange, http_get, http_socket, status_and_body};
 
-/// Behind nginx's `Host $host`, which leaves out the port, the console's own calls were refused, and those of a page on port 443 were not.
+/// Behind nginx's `Host $host`, which leaves out the port, the console's own calls were refused,
+/// and those of a page on port 443 were not.
 #[test]
 fn the_console_answers_only_its_own_page_behind_a_proxy() {
     let lab = Lab::with(&["http.allowed.hosts=console.example"]);
@@ -22,7 +24,8 @@ fn the_console_answers_only_its_own_page_behind_a_proxy() {
     assert_eq!(statuses, [200, 403, 403]);
 }
 
-/// Over plain HTTP a browser sends no `Sec-Fetch-Site`, and a proxy may allow other origins to send any header.
+/// Over plain HTTP a browser sends no `Sec-Fetch-Site`, and a proxy may allow other origins to send
+/// any header.
 #[test]
 fn only_the_own_page_can_read_the_secret_that_passes_a_proxy() {
     let lab = Lab::with(&["http.allowed.hosts=console.example"]);

@@ -1,4 +1,5 @@
-//! What clients over a quota are told. That the rates hold is measured by `tests/proofs/security/quotas-hold`.
+//! What clients over a quota are told. That the rates hold is measured by
+//! `tests/proofs/security/quotas-hold`.
 
 use ottla::clock::uptime;
 use ottla::wire::error_code::ErrorCode;

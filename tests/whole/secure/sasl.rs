@@ -38,7 +38,8 @@ pub(crate) fn handshake(client: &mut Client, version: i16, mechanism: &str) -> O
     })
 }
 
-/// The session's lifetime in milliseconds, or the error that ended the login; `NetworkException` for a closed connection.
+/// The session's lifetime in milliseconds, or the error that ended the login; `NetworkException`
+/// for a closed connection.
 pub(crate) fn log_in(client: &mut Client, login: &Login) -> Result<i64, ErrorCode> {
     let checked = |code: ErrorCode| if code.is_error() { Err(code) } else { Ok(()) };
     checked(handshake(client, 1, login.mechanism().name()).ok_or(ErrorCode::NetworkException)?)?;

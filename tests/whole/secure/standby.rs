@@ -105,7 +105,8 @@ fn exported_users_follow_the_active_cluster_through_a_switch() {
 fn without_the_export_every_command_names_the_users_that_differ() {
     let east = source();
     let west = site();
-    // Creating a user takes two requests, and a mirror that looks between them sees a changed password.
+    // Creating a user takes two requests, and a mirror that looks between them sees a changed
+    // password.
     for user in ["mirror", "leaver", "forgetful"] {
         set_password(&west, "create", user, PASSWORD);
     }

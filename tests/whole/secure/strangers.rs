@@ -1,6 +1,7 @@
 //! A2: nothing is served before authentication on any port of a secured cluster.
 //!
-//! Every request is first shown to be answered for somebody who may ask it, so that silence means a refusal and not a broken request.
+//! Every request is first shown to be answered for somebody who may ask it, so that silence means a
+//! refusal and not a broken request.
 
 use std::net::{SocketAddr, TcpStream};
 
@@ -143,7 +144,8 @@ fn a_cluster_with_a_secret_serves_no_stranger_on_any_port() {
     let nobody = user("nobody");
     // It is answered in the middle of a login, with a refusal.
     requests.retain(|(name, _)| !name.starts_with("SaslAuthenticate"));
-    // Each request takes five connections and two logins, so the nodes share the requests on their client ports.
+    // Each request takes five connections and two logins, so the nodes share the requests on their
+    // client ports.
     let shares = requests.chunks(requests.len().div_ceil(IDS.len()));
     for (id, share) in IDS.into_iter().zip(shares) {
         let node = lab.node(id);

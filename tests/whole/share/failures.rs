@@ -1,4 +1,5 @@
-//! Jobs and workers that fail: isolation, retry delays, counts, and work that is left after a restart.
+//! Jobs and workers that fail: isolation, retry delays, counts, and work that is left after a
+//! restart.
 
 use ottla::wire::messages::share_fetch::FetchPartition;
 use serde_json::{Value, json};
@@ -76,7 +77,8 @@ fn a_last_delivery_stays_alone_when_its_member_opens_a_new_session() {
     assert_eq!(one.take(1), "b1");
 }
 
-/// The Java client fetches from all leaders at once. Each of them lent it records, whose locks expired before the worker saw them.
+/// The Java client fetches from all leaders at once. Each of them lent it records, whose locks
+/// expired before the worker saw them.
 #[test]
 fn a_new_member_gets_the_records_of_one_broker_at_a_time() {
     let lab = Lab::start_three();
@@ -166,7 +168,8 @@ fn deleted_jobs_are_counted_once_with_or_without_a_member() {
     await_figures(&lab, &json!({"expired": 2, "lag": 0}));
 }
 
-/// Every save used to repeat all kept records, and after a restart their letters waited for a fetch.
+/// Every save used to repeat all kept records, and after a restart their letters waited for a
+/// fetch.
 #[test]
 fn kept_records_cost_little_and_get_their_letters_after_a_restart_without_members() {
     let mut lab = lab(&[EARLIEST, DEAD_LETTERS[0]], &["a"; 1000]);
@@ -199,7 +202,8 @@ fn kept_records_cost_little_and_get_their_letters_after_a_restart_without_member
     await_counts(&lab, [1010, 0, 0, 500]);
 }
 
-/// An older release reads no supplement, and would deliver the records again whose acceptance only a supplement holds.
+/// An older release reads no supplement, and would deliver the records again whose acceptance only
+/// a supplement holds.
 #[test]
 fn c5_a_downgrade_writes_the_whole_progress() {
     let lab = lab(&[EARLIEST], &["a"; 1000]);

@@ -59,7 +59,8 @@ pub(super) fn coordinator(lab: &Lab) -> i32 {
     )
 }
 
-/// Joins with the epoch 0 or leaves with -1. Returns the topic's id, and the partitions that a joining member gets.
+/// Joins with the epoch 0 or leaves with -1. Returns the topic's id, and the partitions that a
+/// joining member gets.
 pub(super) fn beat(lab: &Lab, member: &str, member_epoch: i32) -> (Uuid, Vec<i32>) {
     let request = ShareGroupHeartbeatRequest {
         group_id: "g".into(),
@@ -84,7 +85,8 @@ pub(super) fn beat(lab: &Lab, member: &str, member_epoch: i32) -> (Uuid, Vec<i32
     (topic.topic_id, topic.partitions)
 }
 
-/// The start offset, the lag, the lent and the dead records, and the reason why dead letters are stuck.
+/// The start offset, the lag, the lent and the dead records, and the reason why dead letters are
+/// stuck.
 pub(super) fn counts(lab: &Lab) -> Option<([i64; 4], String)> {
     let groups = vec![DescribeShareGroupOffsetsRequestGroup {
         group_id: "g".into(),

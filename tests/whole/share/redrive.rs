@@ -42,7 +42,8 @@ fn work(lab: &Lab, flags: &str) -> Vec<Value> {
         .collect()
 }
 
-/// Letters used to lack the headers and the value of a compressed job, and a compacted topic refused those without a key.
+/// Letters used to lack the headers and the value of a compressed job, and a compacted topic
+/// refused those without a key.
 #[test]
 fn letters_alone_bring_their_jobs_back_whole_and_only_once() {
     let lab = queue(true, "-c cleanup.policy=compact");

@@ -8,8 +8,8 @@ use crate::lab::{until, until_answer};
 use crate::repair::fill;
 use ottla::wire::error_code::ErrorCode;
 
-/// A consumer skipped its open records, and a running queue repeated its finished jobs. Here both ask while the log is still too
-/// short for their positions.
+/// A consumer skipped its open records, and a running queue repeated its finished jobs. Here both
+/// ask while the log is still too short for their positions.
 #[test]
 fn groups_continue_at_their_positions_in_a_restored_topic() {
     const THROTTLE: &str = "remote.log.manager.fetch.max.bytes.per.second";

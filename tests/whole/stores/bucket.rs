@@ -1,4 +1,5 @@
-//! A versioned bucket in memory that speaks enough of S3. A test can answer any request in its place.
+//! A versioned bucket in memory that speaks enough of S3. A test can answer any request in its
+//! place.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Read, Write};

@@ -215,7 +215,8 @@ async fn a_redirect_is_followed_without_the_credentials_or_explained() {
     assert!(error.to_string().contains("eu-north-1"), "{error}");
 }
 
-/// With `s3:ListBucket` only for its prefix, a cluster took a missing object for a failure of the store.
+/// With `s3:ListBucket` only for its prefix, a cluster took a missing object for a failure of the
+/// store.
 #[tokio::test]
 async fn a_denied_object_is_missing_only_if_a_listing_confirms_it() {
     let bucket = Bucket::with(|it| {

@@ -1,7 +1,9 @@
-//! The baseline: receives the frames of `replay`, checks each batch's CRC and appends it to a file; answers fetches with `sendfile`.
+//! The baseline: receives the frames of `replay`, checks each batch's CRC and appends it to a file;
+//! answers fetches with `sendfile`.
 //!
-//! `bare ADDRESS DIRECTORY [FOLLOWER...]`. One blocking thread, one connection at a time. No index, no offsets, no sync, no look at
-//! records. Followers are further `bare`s: they get each request, its batches by `sendfile`, and answer before this one does.
+//! `bare ADDRESS DIRECTORY [FOLLOWER...]`. One blocking thread, one connection at a time. No index,
+//! no offsets, no sync, no look at records. Followers are further `bare`s: they get each request,
+//! its batches by `sendfile`, and answer before this one does.
 
 use std::collections::HashMap;
 use std::fs::File;

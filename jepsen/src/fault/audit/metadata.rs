@@ -67,7 +67,8 @@ impl Metadata {
         !self.waiting.is_empty() && !self.waiting.contains_key(&self.next)
     }
 
-    /// Applies the next entry, if it is committed. `crashed`: the broker epochs of processes that were killed.
+    /// Applies the next entry, if it is committed. `crashed`: the broker epochs of processes that
+    /// were killed.
     pub(super) fn apply_next(
         &mut self,
         crashed: &BTreeSet<BrokerEpoch>,

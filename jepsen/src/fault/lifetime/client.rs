@@ -1,4 +1,5 @@
-//! A blocking Kafka client that sends each request once. The `kafka-protocol` crate encodes its requests and records.
+//! A blocking Kafka client that sends each request once. The `kafka-protocol` crate encodes its
+//! requests and records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
@@ -136,7 +137,8 @@ impl Client {
             .collect())
     }
 
-    /// Does some work with a partition's leader. After a failure, the next call looks the leader up again.
+    /// Does some work with a partition's leader. After a failure, the next call looks the leader up
+    /// again.
     pub(super) fn with_leader<T>(
         &mut self,
         topic: Topic,
@@ -169,8 +171,8 @@ impl Client {
         Ok(response.node_id.0)
     }
 
-    /// Writes with `acks=all`, and returns the offset of the first record. The topic's id keeps a late request out of a new topic of the
-    /// same name.
+    /// Writes with `acks=all`, and returns the offset of the first record. The topic's id keeps a
+    /// late request out of a new topic of the same name.
     pub(super) fn produce(
         &mut self,
         node: i32,
@@ -360,7 +362,8 @@ pub(super) fn parse(found: &records::Record) -> Result<Record> {
         })
 }
 
-/// Adds the committed records of a fetch. As in Kafka's consumers, the broker's list decides which transactions are aborted.
+/// Adds the committed records of a fetch. As in Kafka's consumers, the broker's list decides which
+/// transactions are aborted.
 fn append(log: &mut Log, data: PartitionData) -> Result<()> {
     let mut aborted = data.aborted_transactions.unwrap_or_default();
     let mut bytes = data.records.unwrap_or_default();

@@ -1,7 +1,8 @@
-//! Every command of `ottla` only reads, is run by the operator of a lifetime, or is exempt for a stated reason.
+//! Every command of `ottla` only reads, is run by the operator of a lifetime, or is exempt for a
+//! stated reason.
 //!
-//! No list names the commands that the operator runs. The test looks for them in the string literals of the operator's source, so a
-//! command stops counting when its step is removed.
+//! No list names the commands that the operator runs. The test looks for them in the string
+//! literals of the operator's source, so a command stops counting when its step is removed.
 
 use std::fs;
 use std::path::Path;

@@ -1,9 +1,10 @@
 //! The ledger records the answers that clients and the operator received, and judges what they see
 //! later. It does no I/O, and uses no code of the product.
 //!
-//! Everything is a [`Fact`] that is true, false or uncertain, and the ledger keeps each fact's history. A restore, a recovery and a
-//! forced promotion all take a cluster back to some moment within a known period, so one rule covers them: a fact that was the same
-//! during the whole period has that value again, and every other fact is uncertain until the next audit has seen it.
+//! Everything is a [`Fact`] that is true, false or uncertain, and the ledger keeps each fact's
+//! history. A restore, a recovery and a forced promotion all take a cluster back to some moment
+//! within a known period, so one rule covers them: a fact that was the same during the whole period
+//! has that value again, and every other fact is uncertain until the next audit has seen it.
 
 mod jobs;
 mod schemas;
@@ -136,7 +137,8 @@ pub(super) struct Entry {
     /// Known once the record has been acknowledged or read.
     pub(super) offset: Option<i64>,
     pub(super) is_transactional: bool,
-    /// The last audit before the record was sent. A node may have used any setting that the topic has had since then.
+    /// The last audit before the record was sent. A node may have used any setting that the topic
+    /// has had since then.
     since: Tick,
 }
 
@@ -169,7 +171,8 @@ pub(super) struct Ledger {
     pub(super) endangered: BTreeSet<Topic>,
     /// The end of the last audit, when all replicas had everything.
     pub(super) audited_at: Tick,
-    /// The last time that each topic went back to an earlier state, after which its offsets may be reused.
+    /// The last time that each topic went back to an earlier state, after which its offsets may be
+    /// reused.
     rewound_at: BTreeMap<Topic, Tick>,
     pub(super) acknowledged: usize,
 }
@@ -296,7 +299,8 @@ impl Ledger {
 
     pub(super) fn delete(&mut self, topic: Topic) {
         self.rewind(&(0..=0), |fact| fact.topic() == Some(topic));
-        // A restore of this topic alone may bring the records back without the rest of their transactions.
+        // A restore of this topic alone may bring the records back without the rest of their
+        // transactions.
         self.detach(|entry| entry.topic == topic);
     }
 
@@ -437,7 +441,8 @@ impl Ledger {
                 .any(|fact| self.since(*fact, 0) != Truth::No)
     }
 
-    /// The records of this log that every replica must have. Each replica compacts by itself, so another leader may have removed the rest.
+    /// The records of this log that every replica must have. Each replica compacts by itself, so
+    /// another leader may have removed the rest.
     pub(super) fn lasting<'l>(
         &self,
         log: &'l Log,

@@ -136,7 +136,8 @@ impl Writer {
     }
 }
 
-/// Clients on threads of their own. Once this is dropped, the ledger has the outcomes of their last requests.
+/// Clients on threads of their own. Once this is dropped, the ledger has the outcomes of their last
+/// requests.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     stop: Arc<AtomicBool>,

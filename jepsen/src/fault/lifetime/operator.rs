@@ -1,6 +1,8 @@
-//! The simulated operator, who carries out one plan. The modules below add the steps of one area each.
+//! The simulated operator, who carries out one plan. The modules below add the steps of one area
+//! each.
 //!
-//! A step returns whether it has taken place. It is skipped if it does not apply, and its command may fail while a fault lasts.
+//! A step returns whether it has taken place. It is skipped if it does not apply, and its command
+//! may fail while a fault lasts.
 
 mod access;
 mod audit;
@@ -112,7 +114,8 @@ pub(super) fn live(machine: &Machine, plan: &Plan, dir: &Path) -> Outcome {
         let data_dirs = operator.cluster.data_dirs();
         drop(operator);
         for data in data_dirs.values().flatten() {
-            // The reserved space of many failed lifetimes would fill the disk. A node that never ran has none.
+            // The reserved space of many failed lifetimes would fill the disk. A node that never
+            // ran has none.
             let _ = fs::remove_file(data.join(".ballast"));
         }
         result?;
@@ -148,7 +151,8 @@ struct Operator<'a> {
     deleted_ids: BTreeSet<Uuid>,
     ledger: Arc<Mutex<Ledger>>,
     readers: Readers,
-    /// A false "healthy" does not end the lifetime, because it could hide a loss that the next audit finds.
+    /// A false "healthy" does not end the lifetime, because it could hide a loss that the next
+    /// audit finds.
     false_health: Option<Finding>,
     /// Draws the details of the current step.
     rng: Rng,

@@ -1,8 +1,9 @@
 //! Tracks which pairs of features, faults and actions have *met*, meaning that they were tested
 //! together.
 //!
-//! A feature meets everything in its lifetime, and two actions meet if they occur in the same lifetime. A fault meets only the steps
-//! that begin after it and before the next audit. A step that was skipped, or whose command failed, meets nothing.
+//! A feature meets everything in its lifetime, and two actions meet if they occur in the same
+//! lifetime. A fault meets only the steps that begin after it and before the next audit. A step
+//! that was skipped, or whose command failed, meets nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

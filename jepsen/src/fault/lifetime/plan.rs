@@ -1,7 +1,8 @@
-//! The plan of a lifetime: the features in use, the nodes' settings, and the faults and actions in their order.
+//! The plan of a lifetime: the features in use, the nodes' settings, and the faults and actions in
+//! their order.
 //!
-//! A plan stays valid if any of its lines are removed. Each step has a seed of its own for its details, and the operator skips a
-//! step that does not apply.
+//! A plan stays valid if any of its lines are removed. Each step has a seed of its own for its
+//! details, and the operator skips a step that does not apply.
 
 use std::fmt;
 use std::str::FromStr;
@@ -44,7 +45,8 @@ pub(super) enum Feature {
     ScheduledBackups,
     /// A second cluster follows through a mirror.
     Standby,
-    /// That mirror has `--standby`. On an older release it begins as an ordinary one, and is converted after the upgrade.
+    /// That mirror has `--standby`. On an older release it begins as an ordinary one, and is
+    /// converted after the upgrade.
     ExactStandby,
     /// The mirror selects its topics by a pattern.
     MirrorPattern,
@@ -133,7 +135,8 @@ impl Kind {
         self < Self::Audit
     }
 
-    /// Whether the fault can destroy a replica. Two such faults could destroy every copy of a record, so an audit separates them.
+    /// Whether the fault can destroy a replica. Two such faults could destroy every copy of a
+    /// record, so an audit separates them.
     pub(super) const fn is_destructive(self) -> bool {
         matches!(
             self,

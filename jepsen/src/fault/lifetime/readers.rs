@@ -1,7 +1,9 @@
-//! A consumer group and a share group that catch up at each audit. Neither may skip a record, whatever has happened in between.
+//! A consumer group and a share group that catch up at each audit. Neither may skip a record,
+//! whatever has happened in between.
 //!
-//! The worker leaves one job of each partition open until the next audit. The finished jobs then lie beyond the group's start offset,
-//! where only the exact state of the queue keeps them from being delivered again.
+//! The worker leaves one job of each partition open until the next audit. The finished jobs then
+//! lie beyond the group's start offset, where only the exact state of the queue keeps them from
+//! being delivered again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

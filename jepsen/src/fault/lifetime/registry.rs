@@ -1,5 +1,5 @@
-//! A client of the schema registry. It sends the REST calls over the Kafka port, so that they meet the same faults and logins as
-//! all other requests.
+//! A client of the schema registry. It sends the REST calls over the Kafka port, so that they meet
+//! the same faults and logins as all other requests.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::{Buf as _, BufMut as _, Bytes};
@@ -56,7 +56,8 @@ impl Client {
         Ok(())
     }
 
-    /// Lists all versions of all subjects, and also looks the newest schema up by its id, as a consumer would.
+    /// Lists all versions of all subjects, and also looks the newest schema up by its id, as a
+    /// consumer would.
     pub(super) fn schemas(&mut self) -> Result<Vec<Listed>> {
         let mut listed = Vec::new();
         loop {
@@ -107,7 +108,8 @@ impl Client {
 /// Encodes the request by hand, because the `kafka-protocol` crate does not know ottla's own APIs.
 fn request(method: &str, target: &str, body: &str) -> Result<Vec<u8>> {
     let mut bytes = CALL_REGISTRY.to_be_bytes().to_vec();
-    // The version, the correlation id, the length of the client id and the number of tagged fields are all zero.
+    // The version, the correlation id, the length of the client id and the number of tagged fields
+    // are all zero.
     bytes.put_bytes(0, 9);
     for text in [method, target, body] {
         let mut length = text.len() + 1;

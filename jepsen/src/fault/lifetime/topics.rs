@@ -1,4 +1,5 @@
-//! The topics of a lifetime. Each has a fixed name and purpose, although it may be deleted and created again.
+//! The topics of a lifetime. Each has a fixed name and purpose, although it may be deleted and
+//! created again.
 
 use super::plan::Feature;
 
@@ -14,8 +15,9 @@ pub(super) const SCRATCH: &str = "scratch";
 /// The topic of the schema registry. It is not in [`ALL`], because only the registry writes to it.
 pub(super) const SCHEMAS: &str = "_schemas";
 
-/// The records of some topics are a month old when they are written. The nodes keep records for a year, and the operator may lower
-/// that to a day. The ledger therefore needs no clock to know which records may expire.
+/// The records of some topics are a month old when they are written. The nodes keep records for a
+/// year, and the operator may lower that to a day. The ledger therefore needs no clock to know
+/// which records may expire.
 pub(super) const OLD_AGE_MS: i64 = 30 * 86_400_000;
 pub(super) const LONG_RETENTION_MS: &str = "31536000000";
 pub(super) const SHORT_RETENTION_MS: &str = "86400000";

@@ -17,7 +17,8 @@ use crate::fault::shared::TOPIC;
 use crate::fault::topic::{ANSWER_WITHIN, accepted};
 use crate::history::Datum;
 
-/// The scrubber has the lowest priority, so on a busy machine a scrub takes much longer than a recovery.
+/// The scrubber has the lowest priority, so on a busy machine a scrub takes much longer than a
+/// recovery.
 const SCRUB_WITHIN: Duration = Duration::from_mins(2);
 
 impl Nemesis {
@@ -37,8 +38,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Scrubs the damaged node until it finds nothing. Damage that nobody has read yet could otherwise combine with the next fault
-    /// to destroy every copy of a record.
+    /// Scrubs the damaged node until it finds nothing. Damage that nobody has read yet could
+    /// otherwise combine with the next fault to destroy every copy of a record.
     pub(super) async fn finish_repairs(&self) -> Result<()> {
         let Some(id) = self.cluster.borrow().damaged else {
             return Ok(());
@@ -73,7 +74,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Runs one scrub. Returns whether it has read every log of the node in time and has found them all intact.
+    /// Runs one scrub. Returns whether it has read every log of the node in time and has found them
+    /// all intact.
     async fn scrub(&self, id: i32, until: Duration) -> Result<bool, OperationError> {
         let start = RepairLogsRequest {
             topics: None,

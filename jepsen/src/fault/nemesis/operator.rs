@@ -156,7 +156,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Waits as `ottla broker decommission --wait` does. Then the node's data are removed, and its id may join again.
+    /// Waits as `ottla broker decommission --wait` does. Then the node's data are removed, and its
+    /// id may join again.
     async fn await_departure(&self, id: i32) -> Result<()> {
         let has_left = async || {
             ensure!(
@@ -201,7 +202,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Repeats a request until it succeeds. If that takes too long, `problem` is reported, and the result is false.
+    /// Repeats a request until it succeeds. If that takes too long, `problem` is reported, and the
+    /// result is false.
     async fn retry<E: std::fmt::Display>(
         &self,
         problem: &str,

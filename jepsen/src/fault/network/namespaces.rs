@@ -79,7 +79,8 @@ pub(super) fn obstacle() -> Option<&'static str> {
 
 impl Namespaces {
     pub(super) fn create(nodes: &[i32], guard: &mut Guard) -> Result<Self> {
-        // The lock also keeps other threads from choosing the same addresses before the bridge has its route.
+        // The lock also keeps other threads from choosing the same addresses before the bridge has
+        // its route.
         static SERIAL: Mutex<u8> = Mutex::new(0);
         let mut serial = SERIAL.lock();
         *serial = serial.wrapping_add(1);

@@ -18,7 +18,8 @@ pub(super) struct Bar {
 /// Identifies a bar by its lane and its kind of fault.
 type Subject = (usize, &'static str);
 
-/// One lane for the scenarios, one for each node, one for links, and one for problems if there are any.
+/// One lane for the scenarios, one for each node, one for links, and one for problems if there are
+/// any.
 pub(super) fn lanes(
     nemesis_steps: &[(Duration, &'static str, Datum)],
     nodes: usize,

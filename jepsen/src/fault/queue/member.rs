@@ -1,6 +1,8 @@
-//! A member of the share group. In each step it borrows records of one partition, works on them, and acknowledges them.
+//! A member of the share group. In each step it borrows records of one partition, works on them,
+//! and acknowledges them.
 //!
-//! It keeps fetching while its heartbeats fail, as stock clients do. An acknowledgement of unknown outcome ends its process.
+//! It keeps fetching while its heartbeats fail, as stock clients do. An acknowledgement of unknown
+//! outcome ends its process.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -26,7 +28,8 @@ const HEARTBEAT_EVERY: Duration = Duration::from_millis(500);
 /// Every member releases the multiples of this value, so they reach the delivery limit.
 const POISON: i64 = 97;
 const WORK_MS_MAX: u64 = 30;
-/// Small loans make many operations during the faults, and large ones finish the backlog afterwards.
+/// Small loans make many operations during the faults, and large ones finish the backlog
+/// afterwards.
 const RECORDS_MAX: u64 = 6;
 const FINAL_RECORDS_MAX: u64 = 200;
 

@@ -1,4 +1,5 @@
-//! A member's share session with one node. It has one partition at a time, and ends with its connection.
+//! A member's share session with one node. It has one partition at a time, and ends with its
+//! connection.
 
 use std::time::Duration;
 

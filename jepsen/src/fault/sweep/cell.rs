@@ -1,4 +1,5 @@
-//! One cell of the sweep: give a node its role and its fault, watch the writes and the cluster's health, cure it, and read everything.
+//! One cell of the sweep: give a node its role and its fault, watch the writes and the cluster's
+//! health, cure it, and read everything.
 //!
 //! Nothing is read before the cure, so the checker counts an acknowledged record as lost unless the
 //! final reads return it.
@@ -38,7 +39,8 @@ const STALL_MAX: Duration = Duration::from_secs(15);
 /// report does not count.
 const SETTLED_AFTER: Duration = Duration::from_secs(12);
 const NAMED_WITHIN: Duration = Duration::from_secs(30);
-/// The limit for each step before the fault and after the cure. A slow broker stays sidelined for 30 s.
+/// The limit for each step before the fault and after the cure. A slow broker stays sidelined for
+/// 30 s.
 const STEP_WITHIN: Duration = Duration::from_mins(1);
 const WRITE_EVERY: Duration = Duration::from_millis(200);
 const TRY_EVERY: Duration = Duration::from_millis(500);
@@ -51,7 +53,8 @@ const PARTNER: i32 = 2;
 const PARTITIONS: u32 = 3;
 /// Each partition has a writer, and each of the two final reads has a client.
 const CLIENTS: u64 = PARTITIONS as u64 + 2;
-/// The settings that a node may miss. Without the first one, it would delete records of [`OLD_AGE`].
+/// The settings that a node may miss. Without the first one, it would delete records of
+/// [`OLD_AGE`].
 const SETTINGS: [&str; 2] = [
     "log.retention.ms=-1",
     "delete.topic.retention.ms=2592000000",
@@ -152,7 +155,8 @@ impl<'a> Cell<'a> {
                 .faketime
                 .clone()
                 .filter(|_| matches!(defect, Defect::Clock(_))),
-            // Timeouts keep their defaults, because setting them delays or disables what the checkups do.
+            // Timeouts keep their defaults, because setting them delays or disables what the
+            // checkups do.
             config: vec!["log.retention.check.interval.ms=1000".to_owned()],
             own_config,
             is_secure: false,
@@ -280,7 +284,8 @@ impl<'a> Cell<'a> {
         Ok(())
     }
 
-    /// Writes until `work` is done and each partition has acknowledged a later record. Also returns the longest stall.
+    /// Writes until `work` is done and each partition has acknowledged a later record. Also returns
+    /// the longest stall.
     async fn write_during<T>(
         &self,
         writers: &mut [(Key, Worker)],

@@ -1,4 +1,5 @@
-//! The group's coordinator with its log, and a deposed coordinator that can no longer commit anything.
+//! The group's coordinator with its log, and a deposed coordinator that can no longer commit
+//! anything.
 
 use std::collections::BTreeMap;
 

@@ -41,7 +41,8 @@ impl SimSharePartition {
         }
     }
 
-    /// The read begins `behind` offsets too early, as it does when another fetch overtakes this one.
+    /// The read begins `behind` offsets too early, as it does when another fetch overtakes this
+    /// one.
     pub(super) fn fetch(
         &mut self,
         member: usize,
@@ -127,7 +128,8 @@ impl SimSharePartition {
         self.window.release(&id(member), &ledger.rules);
     }
 
-    /// Answers the requests whose saves are done, or all fetches if their time is up. Members add their records to `held`.
+    /// Answers the requests whose saves are done, or all fetches if their time is up. Members add
+    /// their records to `held`.
     pub(super) fn answer(
         &mut self,
         is_time_up: bool,

@@ -1,4 +1,5 @@
-//! The plan of a share group's history. Every seed draws its own settings and its own mix of events.
+//! The plan of a share group's history. Every seed draws its own settings and its own mix of
+//! events.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Plays a plan: it applies each event, and then lets the leaders, the network and the coordinator advance by chance.
+//! Plays a plan: it applies each event, and then lets the leaders, the network and the coordinator
+//! advance by chance.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -55,7 +55,8 @@ impl Ledger {
         self.released = self.released.max(before);
     }
 
-    /// Switching tiering off deletes the remote records, which end at `end` or at an end that was forgotten.
+    /// Switching tiering off deletes the remote records, which end at `end` or at an end that was
+    /// forgotten.
     pub(super) fn give_up_remote_log(&mut self, end: i64) {
         self.release(end.max(self.recorded_end));
         self.needed.clear();

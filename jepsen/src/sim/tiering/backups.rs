@@ -1,4 +1,5 @@
-//! B3: every backup that is within its retention, or pinned, or the newest one, can be restored from the store alone.
+//! B3: every backup that is within its retention, or pinned, or the newest one, can be restored
+//! from the store alone.
 
 use std::collections::BTreeSet;
 
@@ -118,7 +119,8 @@ impl Cluster {
             .any(|it| it.object.number == id)
     }
 
-    /// Reads every promised backup without the metadata, as a restore does, and compares all of its records.
+    /// Reads every promised backup without the metadata, as a restore does, and compares all of its
+    /// records.
     pub(super) fn audit_restores(&self) {
         let bucket = self.bucket(true);
         let entries =
@@ -144,7 +146,8 @@ impl Cluster {
         }
     }
 
-    /// The objects that may stay after the last sweep: those of the promised backups, and of any whose pin has landed late.
+    /// The objects that may stay after the last sweep: those of the promised backups, and of any
+    /// whose pin has landed late.
     pub(super) fn kept_by_backups(&self) -> (BTreeSet<i64>, Nonces) {
         let bucket = self.bucket(true);
         let mut nonces = Nonces::new();

@@ -40,7 +40,8 @@ impl Log {
         self.entries.get(start..end).unwrap_or_default()
     }
 
-    /// A log with these records up to `offsets.end`, all committed, of which only `offsets` are local.
+    /// A log with these records up to `offsets.end`, all committed, of which only `offsets` are
+    /// local.
     pub(super) fn part(&self, offsets: Range<i64>) -> Self {
         Self {
             entries: self.slice(0..offsets.end).to_vec(),

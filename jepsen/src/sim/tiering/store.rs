@@ -69,7 +69,8 @@ impl Link {
         Err(Error::Store("timeout".to_owned()))
     }
 
-    /// Each direction flips its own four bits of a byte, because no check can notice a download that undoes an upload's damage.
+    /// Each direction flips its own four bits of a byte, because no check can notice a download
+    /// that undoes an upload's damage.
     fn damage(
         &self,
         bytes: Bytes,

@@ -1,6 +1,7 @@
 //! One instance of a transactional producer, with one request under way at a time.
 //!
-//! It is less careful than a stock client: after a refusal it may go on writing, commit, or abort what it has asked to commit.
+//! It is less careful than a stock client: after a refusal it may go on writing, commit, or abort
+//! what it has asked to commit.
 
 use std::collections::BTreeSet;
 

@@ -9,8 +9,8 @@
 //! - C4: a log accepts a write only while the coordinator's committed log has that epoch's
 //!   transaction open, with that partition. Once a producer has been given an epoch, no earlier
 //!   epoch writes or commits. No two instances are given the same epoch.
-//! - C2: a stable offset belongs to a committed transaction, and is not older than any whose commit was acknowledged before the
-//!   fetch.
+//! - C2: a stable offset belongs to a committed transaction, and is not older than any whose commit
+//!   was acknowledged before the fetch.
 //! - A repeated commit is not refused as long as that commit is the last thing that happened to its
 //!   transactional id.
 //! - No transaction is open beyond its timeout once its coordinator can write.
@@ -139,7 +139,8 @@ impl Ledger {
         transaction.is_commit_asked |= is_commit;
     }
 
-    /// Whether a request of version 1 is so late that it could reach the next transaction of its epoch.
+    /// Whether a request of version 1 is so late that it could reach the next transaction of its
+    /// epoch.
     pub(super) fn is_hazard(&self, call: Call, is_add: bool) -> bool {
         call.transaction.is_some_and(|position| {
             let it = &self.transactions[position];

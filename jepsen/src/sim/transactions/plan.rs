@@ -55,7 +55,8 @@ pub(super) struct Plan {
 /// The participants, and the behaviour of the network and the logs. Probabilities are in percent.
 #[derive(Clone, Debug)]
 pub(super) struct Shape {
-    /// For each transactional id, the epoch that it has in the log at the beginning, if it is there.
+    /// For each transactional id, the epoch that it has in the log at the beginning, if it is
+    /// there.
     pub(super) ids: Vec<Option<i16>>,
     /// Instances that use transaction version 2.
     pub(super) version_2: u64,

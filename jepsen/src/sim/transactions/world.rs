@@ -179,7 +179,8 @@ impl<'p> World<'p> {
         Ok(())
     }
 
-    /// Clients stop and faults end. After the longest timeout nothing is open, and a fetch sees every commit.
+    /// Clients stop and faults end. After the longest timeout nothing is open, and a fetch sees
+    /// every commit.
     fn finish(&mut self) -> Result<(), Violation> {
         self.tell(|| "HEALED".to_owned());
         self.clients.clear();
@@ -383,7 +384,8 @@ impl<'p> World<'p> {
             && self.coordinator.is_written()
             && self.logs[STATES].uncommitted_count() == 0
         {
-            // A new coordinator has only the wall clock to tell how long a transaction has been open.
+            // A new coordinator has only the wall clock to tell how long a transaction has been
+            // open.
             let not_before = if self.has_clock_gone_back {
                 serving_since
             } else {

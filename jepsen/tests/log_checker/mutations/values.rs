@@ -274,7 +274,8 @@ fn phantom(story: &mut Story) {
     story.expect_records(Class::Phantom, 10, &[(20, 777)], &[end]);
 }
 
-/// The send begins when its value has long been read. The public checker calls that a cycle, which it allows.
+/// The send begins when its value has long been read. The public checker calls that a cycle, which
+/// it allows.
 fn future_read(story: &mut Story) {
     let end = story.sent(10, 17);
     let reader = story.polled(READER, 10, 17);

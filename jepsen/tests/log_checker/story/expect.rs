@@ -72,7 +72,8 @@ impl Story {
         self.expect(class, Evidence::Cycle { cycle });
     }
 
-    /// A committed value that nobody read, although `bound`, the last that anybody read, comes later.
+    /// A committed value that nobody read, although `bound`, the last that anybody read, comes
+    /// later.
     pub(crate) fn expect_lost(&mut self, key: u64, value: i64, bound: i64) {
         let offset = self.told(key, value).unwrap().0;
         let operations = [self.sent(key, value), self.first_read(key, bound)];
@@ -95,7 +96,8 @@ impl Story {
         self.expect(Class::Unseen, evidence);
     }
 
-    /// A skip, within an operation or between two, wherever a process polled `before` and next `after`.
+    /// A skip, within an operation or between two, wherever a process polled `before` and next
+    /// `after`.
     pub(crate) fn expect_skips(&mut self, key: u64, before: i64, after: i64, delta: i64) {
         let place = |value| {
             let record = self.place(key, value).unwrap();

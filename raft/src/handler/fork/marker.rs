@@ -1,8 +1,9 @@
-//! An empty marker file that records a fork, which is a conflict between this node's committed entries and the leader's log. Without the
-//! file, a restarted node might miss the fork, because the leader may have purged the conflicting entries.
+//! An empty marker file that records a fork, which is a conflict between this node's committed
+//! entries and the leader's log. Without the file, a restarted node might miss the fork, because
+//! the leader may have purged the conflicting entries.
 //!
-//! The file's name contains this node's id. If an operator resolves the fork by copying this node's whole directory to the other nodes,
-//! those nodes therefore ignore the copied marker.
+//! The file's name contains this node's id. If an operator resolves the fork by copying this node's
+//! whole directory to the other nodes, those nodes therefore ignore the copied marker.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -45,9 +46,11 @@ impl LogDivergedMarkerFile {
         self.exists
     }
 
-    /// Creates the marker file when `is_diverged` becomes true, and removes the file when `is_diverged` becomes false. Runs until the node stops.
+    /// Creates the marker file when `is_diverged` becomes true, and removes the file when
+    /// `is_diverged` becomes false. Runs until the node stops.
     pub(super) async fn keep_in_sync_with_flag(self, mut is_diverged: watch::Receiver<bool>) {
-        // Whether the marker file exists on disk. `None` means unknown, because the last attempt to create or remove the file failed.
+        // Whether the marker file exists on disk. `None` means unknown, because the last attempt to
+        // create or remove the file failed.
         let mut recorded = Some(self.exists);
         while is_diverged.changed().await.is_ok() {
             let is_forked = *is_diverged.borrow_and_update();
@@ -72,7 +75,8 @@ impl LogDivergedMarkerFile {
         }
     }
 
-    /// Creates the marker file if `is_forked`, and removes the file otherwise. Then syncs the directory. The call is idempotent.
+    /// Creates the marker file if `is_forked`, and removes the file otherwise. Then syncs the
+    /// directory. The call is idempotent.
     fn create_or_remove_file(&self, is_forked: bool) -> io::Result<()> {
         let changed = if is_forked {
             self.fs.create(&self.path).and_then(|file| file.sync())

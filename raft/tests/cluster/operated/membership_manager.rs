@@ -1,5 +1,6 @@
-//! Maintains the membership on the simulated leader, using the production rules. Membership requests are stored in the log as commands:
-//! `4=promised` asks to make node 4 a voter, and `2=withdrawn` asks to remove node 2 from the voters.
+//! Maintains the membership on the simulated leader, using the production rules. Membership
+//! requests are stored in the log as commands: `4=promised` asks to make node 4 a voter, and
+//! `2=withdrawn` asks to remove node 2 from the voters.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use super::{ClusterWithOperator, INITIAL_VOTER_COUNT, NODE_IDS, Process};
 const DEAD_VOTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Process {
-    /// Builds the input for choosing the voters, from the commands that this process has applied since the last recovery.
+    /// Builds the input for choosing the voters, from the commands that this process has applied
+    /// since the last recovery.
     pub(super) fn voter_selection_input(&self) -> Seating {
         let mut seating = Seating {
             joined: NODE_IDS[INITIAL_VOTER_COUNT..].iter().copied().collect(),
@@ -110,10 +112,12 @@ impl ClusterWithOperator {
         }
     }
 
-    /// Asserts that the membership change is allowed. Returns its name in `EVENT_NAMES`, or `None` if such changes are not counted.
+    /// Asserts that the membership change is allowed. Returns its name in `EVENT_NAMES`, or `None`
+    /// if such changes are not counted.
     ///
-    /// A new voter must not be a broker-only or withdrawn node. A voter may be removed only if the operator asked for it, its disk was
-    /// replaced, or another node takes its place. Changes during joint consensus are not checked.
+    /// A new voter must not be a broker-only or withdrawn node. A voter may be removed only if the
+    /// operator asked for it, its disk was replaced, or another node takes its place. Changes
+    /// during joint consensus are not checked.
     fn check_and_classify_membership_change(
         &self,
         change: &Change,

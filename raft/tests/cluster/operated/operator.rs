@@ -45,9 +45,9 @@ impl ClusterWithOperator {
     }
 
     async fn submit_admin_request(self: &Rc<Self>, order: Order) {
-        // Skip the request if a node's disk has been wiped and the membership does not show its new directory id yet. For a second
-        // after the wipe, the leader still considers that node healthy, and could accept an unsafe request. A real operator would not
-        // act that quickly.
+        // Skip the request if a node's disk has been wiped and the membership does not show its new
+        // directory id yet. For a second after the wipe, the leader still considers that node
+        // healthy, and could accept an unsafe request. A real operator would not act that quickly.
         let Some(leader) = self
             .find_leader_that_can_commit()
             .await
@@ -89,7 +89,8 @@ impl ClusterWithOperator {
             .all(|(node, it)| *it == self.member(*node))
     }
 
-    /// Restarts the member `node` with an empty disk, provided that the quorum has a leader, at least three voters and a stable membership.
+    /// Restarts the member `node` with an empty disk, provided that the quorum has a leader, at
+    /// least three voters and a stable membership.
     async fn replace_disk_if_safe(self: &Rc<Self>, node: NodeId) {
         let is_safe = self
             .find_leader_that_can_commit()
@@ -122,7 +123,8 @@ impl ClusterWithOperator {
         self.start_node(node).await;
     }
 
-    /// Starts a node. If its disk predates the latest recovery of the quorum, the node gets an empty disk first.
+    /// Starts a node. If its disk predates the latest recovery of the quorum, the node gets an
+    /// empty disk first.
     pub(super) async fn start_node_wiping_pre_recovery_disk(self: &Rc<Self>, node: NodeId) {
         if self
             .host(node)
@@ -134,7 +136,8 @@ impl ClusterWithOperator {
         self.start_node(node).await;
     }
 
-    /// Recovers the quorum from the disk of `node`, which becomes the only voter. Does nothing if `node` is down or has applied no command.
+    /// Recovers the quorum from the disk of `node`, which becomes the only voter. Does nothing if
+    /// `node` is down or has applied no command.
     async fn recover_quorum_from(self: &Rc<Self>, node: NodeId) {
         let Some(process) = self
             .process(node)
@@ -144,7 +147,8 @@ impl ClusterWithOperator {
         };
         let applied = process.state.current_state().last;
         self.cut_power(node);
-        // In about half of the cases, let the other voters keep committing for a second, so that the recovery starts from a stale disk.
+        // In about half of the cases, let the other voters keep committing for a second, so that
+        // the recovery starts from a stale disk.
         if applied % 2 == 0 {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         }

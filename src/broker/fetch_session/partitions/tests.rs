@@ -1,4 +1,5 @@
-//! Tests which partitions a fetch reads. These tests use no real replicas; the tests of the `Fetch` handler do.
+//! Tests which partitions a fetch reads. These tests use no real replicas; the tests of the `Fetch`
+//! handler do.
 
 use proptest::prelude::*;
 
@@ -7,7 +8,8 @@ use super::*;
 
 const NO_PARTITIONS: [i32; 0] = [];
 
-/// Serves a fetch in which every partition has the result `answer`, and returns the partitions that were read.
+/// Serves a fetch in which every partition has the result `answer`, and returns the partitions that
+/// were read.
 fn serve_fetch(
     partitions: &mut Partitions,
     viewpoint: &Viewpoint,
@@ -71,7 +73,8 @@ fn a_partition_is_read_again_until_its_result_is_empty_and_caught_up() {
             must_be_named: true,
             ..result_without_records()
         },
-        // Records remain but none were returned, as when other partitions have used up the response's byte limit.
+        // Records remain but none were returned, as when other partitions have used up the
+        // response's byte limit.
         PartitionAnswer {
             is_at_end: false,
             ..result_without_records()
@@ -138,8 +141,8 @@ fn all_partitions_are_read_after_the_change_queue_overflows() {
 }
 
 proptest! {
-    /// After each full request, the session holds exactly the request's partitions. The fetch reads only the partitions that are new or
-    /// have changed parameters.
+    /// After each full request, the session holds exactly the request's partitions. The fetch reads
+    /// only the partitions that are new or have changed parameters.
     #[test]
     fn a_full_request_replaces_all_partitions_and_reads_only_changed_ones(
         requests in prop::collection::vec(prop::collection::vec((0_i32..6, 0_i64..2), 0..8), 1..12),

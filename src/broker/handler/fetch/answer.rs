@@ -1,7 +1,8 @@
 //! Builds the response to a fetch from the results of its reads.
 //!
-//! An incremental response omits partitions with nothing to report. A full response lists every partition of the request. For an
-//! unchanged partition that the fetch has skipped, it repeats the offsets that were last sent to the client.
+//! An incremental response omits partitions with nothing to report. A full response lists every
+//! partition of the request. For an unchanged partition that the fetch has skipped, it repeats the
+//! offsets that were last sent to the client.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -68,8 +69,8 @@ pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, results: FetchResul
         for (target, read) in admitted.targets.iter().zip(&results.partitions) {
             partitions.learn(target.place, &read.answer());
         }
-        // A full response lists all requested partitions, but only those in `targets` were read. Both lists are in request order, so one
-        // pass can merge them.
+        // A full response lists all requested partitions, but only those in `targets` were read.
+        // Both lists are in request order, so one pass can merge them.
         let mut awake = admitted.targets.iter().peekable();
         let mut reads = results.partitions.into_iter();
         for (place, key, last_sent) in partitions.partitions_of_last_full_request() {
@@ -104,7 +105,8 @@ pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, results: FetchResul
 /// The parts of a response that is being built.
 #[derive(Default)]
 struct ResponseParts<'a> {
-    /// The partitions of all topics. They share a vector, because only their total number is known in advance.
+    /// The partitions of all topics. They share a vector, because only their total number is known
+    /// in advance.
     partitions: Vec<PartitionData<'a>>,
     /// Each topic, with the index of its first partition.
     topics: Vec<(&'a TopicKey, usize)>,
@@ -169,7 +171,8 @@ impl<'a> ResponseParts<'a> {
     }
 }
 
-/// Counts the bytes read from one partition towards the replication throttle, and updates the partition's traffic metrics.
+/// Counts the bytes read from one partition towards the replication throttle, and updates the
+/// partition's traffic metrics.
 fn record_traffic(target: &PartitionToRead, read: &PartitionRead, is_follower: bool) {
     let bytes = read.range.as_ref().map_or(0, FileRange::len);
     if let Some(throttle) = &target.throttle {
@@ -256,8 +259,8 @@ fn partition_data(
     }
 }
 
-/// Whether `code` counts as a failed fetch in the metrics. Routine errors do not count: a leader change, an offset out of range, or a log
-/// that is not open yet.
+/// Whether `code` counts as a failed fetch in the metrics. Routine errors do not count: a leader
+/// change, an offset out of range, or a log that is not open yet.
 fn counts_as_failed_fetch(code: ErrorCode) -> bool {
     use ErrorCode::{OffsetNotAvailable, OffsetOutOfRange, UnknownLeaderEpoch};
     let is_usual = matches!(

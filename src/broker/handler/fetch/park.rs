@@ -1,11 +1,12 @@
 //! Makes a fetch wait, either for the earlier fetches of its session or for more records.
 //!
-//! The session subscribes to the changes of its partitions. A fetch first collects the change notifications, and then reads every partition
-//! that has changed or has unread records. This order ensures that no change is missed. The read sees every change made before the
-//! notifications were collected, and any later change leaves a new notification.
+//! The session subscribes to the changes of its partitions. A fetch first collects the change
+//! notifications, and then reads every partition that has changed or has unread records. This order
+//! ensures that no change is missed. The read sees every change made before the notifications were
+//! collected, and any later change leaves a new notification.
 //!
-//! A client can make its fetch wait for a long time. Topic ACLs are therefore checked again after the wait, in case a permission was
-//! revoked.
+//! A client can make its fetch wait for a long time. Topic ACLs are therefore checked again after
+//! the wait, in case a permission was revoked.
 
 use std::task::Poll;
 use std::time::Duration;
@@ -23,12 +24,14 @@ use crate::context::Context;
 use crate::purgatory::PurgatorySlot;
 use crate::reply::Reply;
 
-/// A consumer's fetch that has no records yet waits up to this long for a log to open, even if its `max_wait` is shorter.
+/// A consumer's fetch that has no records yet waits up to this long for a log to open, even if its
+/// `max_wait` is shorter.
 const LOG_OPEN_WAIT_MIN: Duration = Duration::from_secs(2);
 
-/// Serves a fetch from a follower that has several fetches in flight. First waits until the earlier fetches are answered, and until the
-/// limit on bytes in flight allows another response. Refuses the fetch if, during the wait, a newer fetch replaces it, the session
-/// closes, or the broker stops.
+/// Serves a fetch from a follower that has several fetches in flight. First waits until the earlier
+/// fetches are answered, and until the limit on bytes in flight allows another response. Refuses
+/// the fetch if, during the wait, a newer fetch replaces it, the session closes, or the broker
+/// stops.
 pub(super) async fn serve_after_earlier_fetches(cx: Context, mut admitted: AdmittedFetch) -> Reply {
     admitted.targets = Vec::new();
     let has_turn = tokio::select! {
@@ -46,8 +49,8 @@ pub(super) async fn serve_after_earlier_fetches(cx: Context, mut admitted: Admit
     serve_now(cx, admitted)
 }
 
-/// Waits until the fetch has enough records, has another reason to respond, or times out. Then responds. `first` is the result of the read
-/// before the wait.
+/// Waits until the fetch has enough records, has another reason to respond, or times out. Then
+/// responds. `first` is the result of the read before the wait.
 pub(super) async fn answer_when_ready(
     cx: Context,
     mut admitted: AdmittedFetch,
@@ -75,8 +78,9 @@ pub(super) async fn answer_when_ready(
     answer(&cx, &admitted, results)
 }
 
-/// Sleeps until the partitions should be read again, and then returns `true`. Returns `false` without sleeping if the fetch must respond
-/// now, for example because its timeout, measured from `start`, has expired.
+/// Sleeps until the partitions should be read again, and then returns `true`. Returns `false`
+/// without sleeping if the fetch must respond now, for example because its timeout, measured from
+/// `start`, has expired.
 async fn sleep_until_change(
     cx: &Context,
     admitted: &AdmittedFetch,
@@ -124,7 +128,8 @@ async fn sleep_until_change(
     .await
 }
 
-/// Reads the fetch's partitions again. A partition that the fetch session skipped last time is included if it has changed since.
+/// Reads the fetch's partitions again. A partition that the fetch session skipped last time is
+/// included if it has changed since.
 async fn read_again(cx: &Context, admitted: &mut AdmittedFetch) -> FetchResults {
     let unknown =
         |admitted: &AdmittedFetch| admitted.targets.iter().filter(|it| it.is_unknown).count();

@@ -1,6 +1,7 @@
 //! Reads the partitions of a fetch, and reports a follower's progress to the leader replicas.
 //!
-//! Each partition is read from a single immutable view, so its offsets and its records are consistent.
+//! Each partition is read from a single immutable view, so its offsets and its records are
+//! consistent.
 
 mod tiered;
 
@@ -18,7 +19,8 @@ use crate::ToErrorCode as _;
 use crate::fetch_session::{Offsets, PartitionAnswer, PartitionAsk, Sent};
 use crate::partitions::check_leader_epoch;
 
-/// The result of reading one partition. As in the protocol, an offset of -1 means that there is no value.
+/// The result of reading one partition. As in the protocol, an offset of -1 means that there is no
+/// value.
 #[derive(Debug)]
 pub struct PartitionRead {
     pub error_code: ErrorCode,
@@ -27,16 +29,19 @@ pub struct PartitionRead {
     pub log_start_offset: i64,
     pub diverging_epoch: EpochEndOffset,
     pub range: Option<FileRange>,
-    /// The aborted transactions that overlap `range`. A `read_committed` consumer uses them to skip aborted records.
+    /// The aborted transactions that overlap `range`. A `read_committed` consumer uses them to skip
+    /// aborted records.
     pub aborted: Vec<AbortedTransaction>,
-    /// The preferred read replica (KIP-392): a replica in the consumer's rack, from which the consumer should fetch instead.
+    /// The preferred read replica (KIP-392): a replica in the consumer's rack, from which the
+    /// consumer should fetch instead.
     pub nearby: Option<BrokerId>,
-    /// Whether the response must send the log start offset to the follower, even if the session has sent it before.
+    /// Whether the response must send the log start offset to the follower, even if the session has
+    /// sent it before.
     must_send_log_start: bool,
     /// Whether the fetch offset has reached the end of the range that the client may read.
     is_at_end: bool,
-    /// The end of the returned records, where the follower's next fetch continues. Set only for a follower with several fetches in flight,
-    /// whose request has a nonzero `stream_id`.
+    /// The end of the returned records, where the follower's next fetch continues. Set only for a
+    /// follower with several fetches in flight, whose request has a nonzero `stream_id`.
     sent: Option<Sent>,
     /// Whether the read was postponed because it may need the disk. `range` is then `None`.
     pub(super) is_deferred: bool,
@@ -94,16 +99,18 @@ pub struct Reader {
 pub(super) struct FetchResults {
     pub(super) partitions: Vec<PartitionRead>,
     pub(super) bytes: u64,
-    /// The number of partitions whose records the fetch may wait for. If it is 0, the fetch is answered at once.
-    /// It includes the partitions that the fetch session skipped as unchanged, but not unknown or unauthorized ones (`is_unknown`).
+    /// The number of partitions whose records the fetch may wait for. If it is 0, the fetch is
+    /// answered at once. It includes the partitions that the fetch session skipped as unchanged,
+    /// but not unknown or unauthorized ones (`is_unknown`).
     awaited_count: usize,
-    /// Whether the fetch must respond without waiting for `min_bytes`. For example, a partition has an error, or its records do not all
-    /// fit into the response.
+    /// Whether the fetch must respond without waiting for `min_bytes`. For example, a partition has
+    /// an error, or its records do not all fit into the response.
     pub(super) is_urgent: bool,
     /// Whether the log of at least one partition is still being opened.
     pub(super) is_opening: bool,
-    /// Lets the fetch wait for a download from the object store. When a partition first needs records that are not in the cache, this is
-    /// set to the number of downloads that the broker had finished just before. The fetch wakes up when that number changes.
+    /// Lets the fetch wait for a download from the object store. When a partition first needs
+    /// records that are not in the cache, this is set to the number of downloads that the broker
+    /// had finished just before. The fetch wakes up when that number changes.
     pub(super) download_count_at_miss: Option<u64>,
     /// Whether disk access was detected during these reads.
     pub(super) has_needed_disk: bool,
@@ -143,7 +150,8 @@ impl FetchResults {
         if !target.is_unknown {
             self.awaited_count += 1;
             self.bytes += found.range.as_ref().map_or(0, FileRange::len);
-            // Respond at once if the partition has more records than this read returned, because waiting would not enlarge the result.
+            // Respond at once if the partition has more records than this read returned, because
+            // waiting would not enlarge the result.
             self.is_urgent |=
                 found.is_deferred || found.range.as_ref().is_some_and(FileRange::has_more);
             self.is_urgent |= found.error_code.is_error() && !has_log_opening_error(&found)
@@ -166,10 +174,11 @@ impl FetchResults {
         self.is_urgent || self.awaited_count == 0 || (is_enough && !is_worth_more)
     }
 
-    /// Whether the fetch should wait for a log to open, even beyond `max_wait`. This applies only to a consumer that has got no records.
+    /// Whether the fetch should wait for a log to open, even beyond `max_wait`. This applies only
+    /// to a consumer that has got no records.
     ///
-    /// A follower's wait is never extended. The follower acknowledges the records of its other partitions with its next fetch, so a
-    /// delay would hold up `acks=all` producers.
+    /// A follower's wait is never extended. The follower acknowledges the records of its other
+    /// partitions with its next fetch, so a delay would hold up `acks=all` producers.
     pub(super) fn waits_for_log_to_open(&self, fetch: &Fetch) -> bool {
         self.is_opening && self.bytes == 0 && fetch.viewpoint.follower.is_none()
     }
@@ -228,11 +237,13 @@ impl PartitionRead {
     }
 }
 
-/// A function that reads a log like [`LogView::read`]. It may return `None` to postpone a read that could block on the disk.
+/// A function that reads a log like [`LogView::read`]. It may return `None` to postpone a read that
+/// could block on the disk.
 pub(super) type LogReadFn =
     fn(&LogView, Offset, ReadLimits) -> Result<Option<FileRange>, ReadError>;
 
-/// The error code for a partition whose log is not open yet. Clients retry after this code without assuming that the leader has changed.
+/// The error code for a partition whose log is not open yet. Clients retry after this code without
+/// assuming that the leader has changed.
 const LOG_OPENING_ERROR: ErrorCode = ErrorCode::OffsetNotAvailable;
 
 fn has_log_opening_error(read: &PartitionRead) -> bool {
@@ -268,16 +279,17 @@ pub(super) fn read_partition(
     match &**replica.view() {
         View::Led(led) => {
             let mut read = read_tiers(led.into());
-            // Redirect the consumer to the replica in its rack only if every in-sync replica has the fetch offset. Replicas delete old
-            // records at different times, so the lower bound is `common_start`, the highest log start among the in-sync followers.
+            // Redirect the consumer to the replica in its rack only if every in-sync replica has
+            // the fetch offset. Replicas delete old records at different times, so the lower bound
+            // is `common_start`, the highest log start among the in-sync followers.
             let start = led.state.common_start.get();
             let is_there = (start..=read.high_watermark).contains(&target.ask.fetch_offset);
             if target.nearby.is_some() && is_there && !read.error_code.is_error() {
                 read.nearby = target.nearby;
                 read.range = None;
             }
-            // Do not throttle a read that reaches the log end. The follower may then join the ISR, and throttling an ISR member would
-            // delay `acks=all` producers.
+            // Do not throttle a read that reaches the log end. The follower may then join the ISR,
+            // and throttling an ISR member would delay `acks=all` producers.
             let is_far_behind = read.range.as_ref().is_some_and(FileRange::has_more);
             let throttle = target.throttle.as_ref().filter(|_| is_far_behind);
             if throttle.is_some_and(|throttle| throttle.closed_for(clock::mono()).is_some()) {
@@ -296,7 +308,8 @@ pub(super) fn read_partition(
     }
 }
 
-/// Reads a partition that this broker leads. The offsets and the records all come from the view `led`, so they are consistent.
+/// Reads a partition that this broker leads. The offsets and the records all come from the view
+/// `led`, so they are consistent.
 ///
 /// # Errors
 /// Returns the error code for this partition in the fetch response.
@@ -359,14 +372,16 @@ fn read_from_view(
         }
         Ok(Some(range))
     });
-    // If the leader has lost the requested offsets to disk damage, a follower gets an empty result instead of an error. The result confirms
-    // that the two logs agree up to the fetch offset, which allows the follower to supply records for the repair.
+    // If the leader has lost the requested offsets to disk damage, a follower gets an empty result
+    // instead of an error. The result confirms that the two logs agree up to the fetch offset,
+    // which allows the follower to supply records for the repair.
     if reader.is_follower && matches!(found, Err(ReadError::Lost { .. })) {
         return Ok(read);
     }
     let range = found.map_err(|error| {
         let code = error.code();
-        // Log only unexpected errors. If the log is suspected of corruption, the storage layer logs that itself.
+        // Log only unexpected errors. If the log is suspected of corruption, the storage layer logs
+        // that itself.
         if !matches!(error, ReadError::OutOfRange { .. } | ReadError::Lost { .. })
             && !log.is_suspect()
         {
@@ -380,10 +395,12 @@ fn read_from_view(
     Ok(read)
 }
 
-/// Reports a follower's fetch offsets to this broker's leader replicas, before the fetch reads anything. A partition is skipped if the
-/// follower has read it to the end and it has not changed since, because its leader already knows the follower's offset.
+/// Reports a follower's fetch offsets to this broker's leader replicas, before the fetch reads
+/// anything. A partition is skipped if the follower has read it to the end and it has not changed
+/// since, because its leader already knows the follower's offset.
 ///
-/// Nothing is reported for a partition if the offset is outside the leader's log, or if the follower's log has diverged.
+/// Nothing is reported for a partition if the offset is outside the leader's log, or if the
+/// follower's log has diverged.
 pub(super) fn report_follower_progress(admitted: &AdmittedFetch) {
     let Some(follower) = admitted.fetch.viewpoint.follower else {
         return;
@@ -405,9 +422,10 @@ pub(super) fn report_follower_progress(admitted: &AdmittedFetch) {
     }
 }
 
-/// Returns how far a follower has replicated the log, according to its fetch. Returns `None` if the fetch has the wrong leader epoch or an
-/// offset outside the log, or if the follower's log may have diverged. `is_eligible` says whether the follower may be in the ISR, according
-/// to the metadata version `judged_by`.
+/// Returns how far a follower has replicated the log, according to its fetch. Returns `None` if the
+/// fetch has the wrong leader epoch or an offset outside the log, or if the follower's log may have
+/// diverged. `is_eligible` says whether the follower may be in the ISR, according to the metadata
+/// version `judged_by`.
 pub fn progress_of(
     led: &Led,
     ask: &PartitionAsk,
@@ -435,18 +453,20 @@ pub fn progress_of(
     })
 }
 
-/// Whether the follower's records are from earlier leader epochs and end exactly at the leader's log start offset.
+/// Whether the follower's records are from earlier leader epochs and end exactly at the leader's
+/// log start offset.
 ///
-/// The leader cannot check such records for divergence, because it has deleted its epoch history below that offset. It therefore does
-/// not accept the follower's fetch offset as an acknowledgement until the follower has deleted them.
+/// The leader cannot check such records for divergence, because it has deleted its epoch history
+/// below that offset. It therefore does not accept the follower's fetch offset as an
+/// acknowledgement until the follower has deleted them.
 fn follower_has_unverifiable_records(view: &PartitionView<'_>, ask: &PartitionAsk) -> bool {
     ask.fetch_offset == view.log.log_start().get()
         && (0..ask.fetch_offset).contains(&ask.log_start_offset)
         && ask.last_fetched_epoch < view.leader_epoch.get()
 }
 
-/// Checks whether the client's log has diverged from this log, given the epoch of the client's last record. If so, returns the epoch and
-/// the end offset that the client needs for truncation.
+/// Checks whether the client's log has diverged from this log, given the epoch of the client's last
+/// record. If so, returns the epoch and the end offset that the client needs for truncation.
 fn find_divergence(
     view: &PartitionView<'_>,
     offset: Offset,

@@ -1,7 +1,7 @@
 //! Reads the partitions of a fetch in short steps, so that one fetch cannot block other clients.
 //!
-//! The read starts on the connection's thread (a data core). As soon as a partition may need the disk, the read moves to the `cold-read`
-//! thread pool, which may block.
+//! The read starts on the connection's thread (a data core). As soon as a partition may need the
+//! disk, the read moves to the `cold-read` thread pool, which may block.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,19 +14,22 @@ use super::read::{FetchResults, LogReadFn, read_partition};
 use crate::cold_reads::{self, DiskReadSnapshot};
 use crate::context::Context;
 
-/// The maximum number of partitions that a fetch reads before it lets the thread serve other connections.
+/// The maximum number of partitions that a fetch reads before it lets the thread serve other
+/// connections.
 const PARTITIONS_BETWEEN_YIELDS_MAX: usize = 2048;
-/// The interval at which a connection's thread, while it reads partitions, checks whether a read has missed the page cache. Each check
-/// costs a system call.
+/// The interval at which a connection's thread, while it reads partitions, checks whether a read
+/// has missed the page cache. Each check costs a system call.
 const PAGE_CACHE_MISS_CHECK_INTERVAL: Duration = Duration::from_micros(500);
-/// How long a fetch may occupy a thread of the pool for disk reads. After this time, the fetch finishes its current partition and lets
-/// other fetches run.
+/// How long a fetch may occupy a thread of the pool for disk reads. After this time, the fetch
+/// finishes its current partition and lets other fetches run.
 const DISK_READ_TURN_DURATION: Duration = Duration::from_millis(20);
-/// After waiting this long for the disk, a fetch that has found some records returns them, and leaves the remaining partitions to the next
-/// fetch. Otherwise a client that reads thousands of uncached partitions would time out repeatedly.
+/// After waiting this long for the disk, a fetch that has found some records returns them, and
+/// leaves the remaining partitions to the next fetch. Otherwise a client that reads thousands of
+/// uncached partitions would time out repeatedly.
 const DISK_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Why a step of reading ended: all partitions are read, the thread must serve other connections first, or a read may need the disk.
+/// Why a step of reading ended: all partitions are read, the thread must serve other connections
+/// first, or a read may need the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReadStepOutcome {
     Done,
@@ -34,7 +37,8 @@ pub(super) enum ReadStepOutcome {
     NeedsDisk,
 }
 
-/// Reads the current state of every partition in `admitted.targets`, within the request's byte limit.
+/// Reads the current state of every partition in `admitted.targets`, within the request's byte
+/// limit.
 pub(super) async fn read_all_partitions(
     cx: &Context,
     admitted: &mut AdmittedFetch,
@@ -51,8 +55,8 @@ pub(super) async fn read_remaining(
     mut results: FetchResults,
     mut progress: ReadStepOutcome,
 ) -> FetchResults {
-    // The deadline is set when the first read needs the disk. It is not extended even if the fetch has to start reading again, because
-    // a follower reconnects if a response takes too long.
+    // The deadline is set when the first read needs the disk. It is not extended even if the fetch
+    // has to start reading again, because a follower reconnects if a response takes too long.
     let mut deadline = None;
     loop {
         match progress {
@@ -71,7 +75,8 @@ pub(super) async fn read_remaining(
     }
 }
 
-/// Reads a limited number of further partitions on the connection's thread. Stops at the first partition that may need the disk.
+/// Reads a limited number of further partitions on the connection's thread. Stops at the first
+/// partition that may need the disk.
 pub(super) fn read_on_connection_thread(
     cx: &Context,
     admitted: &AdmittedFetch,
@@ -120,8 +125,9 @@ pub(super) fn read_on_connection_thread(
     progress
 }
 
-/// Discards the fetch's results so far, because a read on this thread has missed the page cache. The records are then read again, and
-/// their checksums are verified. Even recently written records need that check if they come from the disk (invariant S9).
+/// Discards the fetch's results so far, because a read on this thread has missed the page cache.
+/// The records are then read again, and their checksums are verified. Even recently written records
+/// need that check if they come from the disk (invariant S9).
 fn discard_results_after_page_cache_miss(
     admitted: &AdmittedFetch,
     results: &mut FetchResults,
@@ -174,8 +180,8 @@ fn read_for_one_turn(
     results
 }
 
-/// Returns the function that reads for this connection on a thread that may block. With TLS, it keeps the bytes that it has verified,
-/// because the connection cannot use `sendfile`.
+/// Returns the function that reads for this connection on a thread that may block. With TLS, it
+/// keeps the bytes that it has verified, because the connection cannot use `sendfile`.
 fn blocking_read_for(cx: &Context) -> LogReadFn {
     let mut listeners = cx.broker.config.security.listeners.iter();
     if listeners.any(|it| it.name == *cx.connection.listener && it.tls.is_some()) {
@@ -185,8 +191,8 @@ fn blocking_read_for(cx: &Context) -> LogReadFn {
     }
 }
 
-/// Returns `None`, which defers the read, if `offset` is below `limits.upper_bound`. Otherwise there are no records to return, so the
-/// read needs no file access and is done at once.
+/// Returns `None`, which defers the read, if `offset` is below `limits.upper_bound`. Otherwise
+/// there are no records to return, so the read needs no file access and is done at once.
 fn defer_read_unless_at_end(
     log: &LogView,
     offset: Offset,

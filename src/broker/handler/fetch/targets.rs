@@ -1,4 +1,5 @@
-//! Looks up each partition of a fetch in the metadata, to find its local replica and check that the client may read it.
+//! Looks up each partition of a fetch in the metadata, to find its local replica and check that the
+//! client may read it.
 
 use std::sync::Arc;
 
@@ -21,12 +22,14 @@ pub(super) struct PartitionToRead {
     pub(super) place: Place,
     pub(super) key: PartitionKey,
     pub(super) ask: PartitionAsk,
-    /// The topic's id, if it is known. The response needs it to look up the partition's current leader.
+    /// The topic's id, if it is known. The response needs it to look up the partition's current
+    /// leader.
     pub(super) topic: Option<TopicId>,
     /// Whether the metadata allow the fetching follower to be in the ISR.
     pub(super) is_eligible: bool,
     pub(super) replica: Result<Arc<Replica>, ErrorCode>,
-    /// Whether the partition is unknown, or the consumer may not read it. Always false if the client claims to be a follower.
+    /// Whether the partition is unknown, or the consumer may not read it. Always false if the
+    /// client claims to be a follower.
     pub(super) is_unknown: bool,
     /// Whether the local replica is a follower from which this consumer may read.
     pub(super) is_followed: bool,
@@ -37,8 +40,9 @@ pub(super) struct PartitionToRead {
 }
 
 impl AdmittedFetch {
-    /// Tells the session that a new fetch has started, and fills `targets` with the partitions to read. Returns `true` if a partition's
-    /// lookup failed because this broker has not yet applied the metadata to its replica.
+    /// Tells the session that a new fetch has started, and fills `targets` with the partitions to
+    /// read. Returns `true` if a partition's lookup failed because this broker has not yet applied
+    /// the metadata to its replica.
     pub(super) fn begin_fetch(&mut self, cx: &Context) -> bool {
         if let Some(mut session) = self.visit.open() {
             session.partitions.begin();
@@ -46,8 +50,9 @@ impl AdmittedFetch {
         self.select_partitions_to_read(cx)
     }
 
-    /// Whether `targets`, the list of partitions to read, is out of date. That is so if the follower has begun another fetch in the same
-    /// session since `select_partitions_to_read` built the list.
+    /// Whether `targets`, the list of partitions to read, is out of date. That is so if the
+    /// follower has begun another fetch in the same session since `select_partitions_to_read` built
+    /// the list.
     pub(super) fn is_partition_selection_outdated(&self) -> bool {
         self.fetch.session.grant.is_some()
             && self
@@ -56,8 +61,8 @@ impl AdmittedFetch {
                 .is_some_and(|it| it.partitions.started_fetch_count() != self.started_fetch_count)
     }
 
-    /// Fills `targets` with the partitions to read. Returns `true` if some partition could not be looked up because this broker's replicas
-    /// do not reflect the latest metadata yet.
+    /// Fills `targets` with the partitions to read. Returns `true` if some partition could not be
+    /// looked up because this broker's replicas do not reflect the latest metadata yet.
     pub(super) fn select_partitions_to_read(&mut self, cx: &Context) -> bool {
         let Some(mut session) = self.visit.open() else {
             // A later fetch of the same client has superseded this fetch.
@@ -78,8 +83,9 @@ impl AdmittedFetch {
         let is_refused = viewpoint.is_refused;
         let reads_anywhere = viewpoint.reads_anywhere;
         let rack = viewpoint.rack.as_str();
-        // Redirect consumers to a follower in their rack only from the feature level of `Reassignments` on. At a lower level, the follower
-        // may run an older release, which would send the consumers back to the leader.
+        // Redirect consumers to a follower in their rack only from the feature level of
+        // `Reassignments` on. At a lower level, the follower may run an older release, which would
+        // send the consumers back to the leader.
         let sends_nearby = cx.broker.config.broker.reads_nearby
             && !rack.is_empty()
             && image.supports(Feature::Reassignments);
@@ -165,10 +171,12 @@ fn is_throttled(
     partition.zip(follower).is_some_and(is_it)
 }
 
-/// Validates a follower's fetch of one partition, and returns whether the follower may be in the ISR.
+/// Validates a follower's fetch of one partition, and returns whether the follower may be in the
+/// ISR.
 ///
 /// # Errors
-/// Returns the error code for the response if the follower holds no replica of the partition, or if its broker epoch is stale.
+/// Returns the error code for the response if the follower holds no replica of the partition, or if
+/// its broker epoch is stale.
 pub fn standing(
     image: &MetadataImage,
     topic: &TopicImage,
@@ -179,8 +187,8 @@ pub fn standing(
     let found = partitions::find_partition(topic, partition).ok();
     let directory = found.and_then(|(_, partition)| partition.directory_of(follower.id));
     let Some(directory) = directory else {
-        // According to this broker's metadata, the follower has no replica of the partition. The metadata may be out of date, so return
-        // an error that makes the follower retry.
+        // According to this broker's metadata, the follower has no replica of the partition. The
+        // metadata may be out of date, so return an error that makes the follower retry.
         return Err(if ask.current_leader_epoch >= 0 {
             ErrorCode::UnknownLeaderEpoch
         } else {
@@ -190,7 +198,8 @@ pub fn standing(
     let Some(registration) = image.brokers().find(follower.id) else {
         return Ok(false);
     };
-    // Refuse a fetch with a stale broker epoch. The follower sent it before registering again, and may have lost records in a restart.
+    // Refuse a fetch with a stale broker epoch. The follower sent it before registering again, and
+    // may have lost records in a restart.
     let is_older = |epoch| epoch < registration.epoch;
     if follower.epoch.is_some_and(is_older) {
         return Err(ErrorCode::NotLeaderOrFollower);
@@ -198,8 +207,9 @@ pub fn standing(
     if found.is_some_and(|(_, partition)| image.is_kept_out(topic.id(), partition, follower.id)) {
         return Ok(false);
     }
-    // To be in the ISR, a follower must be active, send its current broker epoch (KIP-903), and have its data directory online.
-    // Otherwise the result is `Ok(false)`: the follower may fetch, but may not join the ISR.
+    // To be in the ISR, a follower must be active, send its current broker epoch (KIP-903), and
+    // have its data directory online. Otherwise the result is `Ok(false)`: the follower may fetch,
+    // but may not join the ISR.
     let is_that_process = follower.epoch == Some(registration.epoch);
     Ok(registration.is_active() && is_that_process && registration.is_online(directory))
 }

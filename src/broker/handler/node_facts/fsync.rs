@@ -1,7 +1,9 @@
 //! A probe that measures how long it takes to fsync a small file in a data directory.
 //!
-//! - A probe reports the fastest of up to `FSYNCS_PER_PROBE_MAX` syncs, so a disk that is only busy for a moment does not look slow.
-//! - One probe runs at a time, on a thread of its own. A hanging disk therefore blocks only one thread, however many requests arrive.
+//! - A probe reports the fastest of up to `FSYNCS_PER_PROBE_MAX` syncs, so a disk that is only busy
+//!   for a moment does not look slow.
+//! - One probe runs at a time, on a thread of its own. A hanging disk therefore blocks only one
+//!   thread, however many requests arrive.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -13,7 +15,8 @@ use ottla_telemetry::clock;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
-/// The name of the temporary file on which the fsync time is measured. The file is unlinked as soon as it is open.
+/// The name of the temporary file on which the fsync time is measured. The file is unlinked as soon
+/// as it is open.
 const PROBE_FILE_NAME: &str = ".fsync-probe";
 const FSYNCS_PER_PROBE_MAX: usize = 10;
 /// A probe starts no further sync once it has run for this long.

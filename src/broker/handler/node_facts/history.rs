@@ -1,4 +1,5 @@
-//! Reports the recent metrics and events that this broker has recorded. The current ACLs decide which of them the caller sees.
+//! Reports the recent metrics and events that this broker has recorded. The current ACLs decide
+//! which of them the caller sees.
 
 use std::sync::Weak;
 
@@ -54,7 +55,8 @@ fn check_access(cx: &Context, scope: &Scope) -> Result<(), ErrorCode> {
         .ok_or(refusal)
 }
 
-/// Whether the problem is relevant to `scope`. A problem that names no topic or group is relevant to every scope.
+/// Whether the problem is relevant to `scope`. A problem that names no topic or group is relevant
+/// to every scope.
 fn is_problem_relevant_to_scope(problem: &Problem, scope: &Scope) -> bool {
     let mut affected = affected_resources(problem).peekable();
     affected.peek().is_none()

@@ -1,4 +1,5 @@
-//! Serves the list of health problems. Invariant A1: a user sees a problem only if the user may describe the affected resources.
+//! Serves the list of health problems. Invariant A1: a user sees a problem only if the user may
+//! describe the affected resources.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +30,8 @@ use crate::handler::access_status::json_config_entry;
 use crate::members;
 use crate::peers::CLIENT_ID;
 
-// Both timeouts are shorter than the time after which `ottla cluster health` reports a broker as unreachable.
+// Both timeouts are shorter than the time after which `ottla cluster health` reports a broker as
+// unreachable.
 const LOCAL_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 const CONTROLLER_TIMEOUT: Duration = Duration::from_millis(1500);
 
@@ -45,7 +47,8 @@ pub(super) async fn problems_as_config_entries(
     }
     let mut listing = match name.strip_prefix(OF_NODE) {
         Some(id) if id.parse() == Ok(cx.broker.id.get()) => local_problems(cx).await,
-        // The request names another broker, but the client reached this node at that broker's advertised address.
+        // The request names another broker, but the client reached this node at that broker's
+        // advertised address.
         Some(_) => return Err(ErrorCode::BrokerNotAvailable),
         None => dedicated_controller_problems(cx).await,
     };
@@ -82,8 +85,9 @@ pub(super) async fn problems_as_config_entries(
 
 pub(super) fn may_see_problem(cx: &Context, problem: &Problem) -> bool {
     let operation = match problem.known_code() {
-        // These problems quote config values, so they require the `DescribeConfigs` permission. So does a problem with an unknown code
-        // (`None`), because a newer controller may have quoted config values in it.
+        // These problems quote config values, so they require the `DescribeConfigs` permission. So
+        // does a problem with an unknown code (`None`), because a newer controller may have quoted
+        // config values in it.
         None
         | Some(
             Code::SettingUnsafe
@@ -149,8 +153,9 @@ async fn dedicated_controller_problems(cx: &Context) -> Listing {
     all
 }
 
-/// Fetches the problems of the dedicated controller `id`. The request is sent with the nodes' internal principal, not the user's.
-/// This broker later filters the problems by the user's permissions, because the controller may have no authorizer.
+/// Fetches the problems of the dedicated controller `id`. The request is sent with the nodes'
+/// internal principal, not the user's. This broker later filters the problems by the user's
+/// permissions, because the controller may have no authorizer.
 async fn fetch_controller_problems(cx: Context, id: BrokerId) -> Option<Listing> {
     let api = ApiKey::DescribeConfigs;
     let version = ApiKey::DescribeConfigs.served().max;

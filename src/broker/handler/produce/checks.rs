@@ -1,7 +1,8 @@
 //! Validates the batches of a produce request before they are submitted to their partitions.
 //!
-//! The connection's thread does a limited amount of validation, and leaves the rest to the broker's [thread pools](crate::thread_pool).
-//! Later requests on the connection wait for the validation to finish, so batches keep their order.
+//! The connection's thread does a limited amount of validation, and leaves the rest to the broker's
+//! [thread pools](crate::thread_pool). Later requests on the connection wait for the validation to
+//! finish, so batches keep their order.
 
 use bytes::{Bytes, BytesMut};
 use ottla_replica::request::{Holding, OrderGuard};
@@ -14,7 +15,8 @@ use crate::thread_pool::{FIRST_ATTEMPT_BUDGET, WorkerPools};
 pub(super) struct RequestValidation {
     batches: Vec<BatchValidation>,
     checked_count: usize,
-    /// Keeps the batches charged to the memory budget, even if the request is abandoned while a worker still holds them.
+    /// Keeps the batches charged to the memory budget, even if the request is abandoned while a
+    /// worker still holds them.
     _holding: Option<Holding>,
 }
 
@@ -43,7 +45,8 @@ impl RequestValidation {
         self.batches.push(batch);
     }
 
-    /// Validates batches on the calling thread, up to the work limit `FIRST_ATTEMPT_BUDGET`. Returns whether every batch now has a result.
+    /// Validates batches on the calling thread, up to the work limit `FIRST_ATTEMPT_BUDGET`.
+    /// Returns whether every batch now has a result.
     pub(super) fn try_validate_on_this_thread(&mut self) -> bool {
         self.validate_within_budget(FIRST_ATTEMPT_BUDGET)
     }

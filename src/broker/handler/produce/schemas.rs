@@ -1,7 +1,9 @@
-//! Refuses batches that lack a valid schema id, for topics that require one. A null key or value needs no id.
+//! Refuses batches that lack a valid schema id, for topics that require one. A null key or value
+//! needs no id.
 //!
-//! If a batch fails with a retriable error, the producer's later batches for that partition must fail too, or they could be appended
-//! before the retry. Sequence numbers alone do not prevent that: a log accepts any sequence from a producer that it does not know yet.
+//! If a batch fails with a retriable error, the producer's later batches for that partition must
+//! fail too, or they could be appended before the retry. Sequence numbers alone do not prevent
+//! that: a log accepts any sequence from a producer that it does not know yet.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -24,12 +26,14 @@ const KEY_AND_VALUE_LABELS: [&str; 2] = ["key", "value"];
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 const SCHEMA_IDS_PER_BATCH_MAX: usize = 1000;
 
-/// The subject name strategies for a topic's keys and values, in that order. `None` means that no schema id is required.
+/// The subject name strategies for a topic's keys and values, in that order. `None` means that no
+/// schema id is required.
 pub(super) type SubjectNameStrategies = [Option<Strategy>; 2];
 /// The responses for the refused batches, keyed by their index in `ResolvedRequest::batches`.
 pub(super) type RefusalResponses = BTreeMap<usize, PartitionProduceResponse<'static>>;
 
-/// A schema id in a batch, with the index of the first record that uses it. `part` is "key" or "value".
+/// A schema id in a batch, with the index of the first record that uses it. `part` is "key" or
+/// "value".
 struct UsedSchemaId {
     part: &'static str,
     strategy: Strategy,
@@ -64,8 +68,9 @@ pub(super) fn needs_schema_validation(cx: &Context, resolved: &ResolvedRequest) 
         || !cx.connection.learned.first_unchecked.borrow().is_empty()
 }
 
-/// Returns the values that order a batch among its producer's batches: producer id, producer epoch, leader epoch and base sequence.
-/// Returns `None` if the batch is malformed or not idempotent, or if the partition is unknown.
+/// Returns the values that order a batch among its producer's batches: producer id, producer epoch,
+/// leader epoch and base sequence. Returns `None` if the batch is malformed or not idempotent, or
+/// if the partition is unknown.
 fn position_in_producer_sequence(
     cx: &Context,
     topic: &str,
@@ -116,7 +121,8 @@ pub(super) async fn refuse_invalid_batches(
         } else if topic.schemas == [None, None] {
             continue;
         } else if let Some(reason) = &outage {
-            // The schema registry was unavailable for an earlier batch of this request. Fail at once instead of waiting again.
+            // The schema registry was unavailable for an earlier batch of this request. Fail at
+            // once instead of waiting again.
             Err(registry_unavailable_refusal(reason))
         } else {
             check_schema_ids(cx, &topic.name, topic.schemas, &mut batch.bytes).await
@@ -200,8 +206,9 @@ async fn check_schema_ids(
     Ok(())
 }
 
-/// Returns the schema ids that a batch uses, or the reason for refusing it. `work_max` limits the batch's size in bytes, both before and
-/// after decompression. `None` means that the batch could not be read within this limit, and the caller must retry with a higher one.
+/// Returns the schema ids that a batch uses, or the reason for refusing it. `work_max` limits the
+/// batch's size in bytes, both before and after decompression. `None` means that the batch could
+/// not be read within this limit, and the caller must retry with a higher one.
 fn find_schema_ids_in_batch(
     bytes: &[u8],
     required: SubjectNameStrategies,
@@ -243,8 +250,8 @@ fn collect_schema_ids_of_record(
         let Some((strategy, bytes)) = strategy.zip(bytes) else {
             continue;
         };
-        // Find the schema id as deserializers do. If the record has schema id headers, the last one wins. Otherwise the id is at the start
-        // of the key or value.
+        // Find the schema id as deserializers do. If the record has schema id headers, the last one
+        // wins. Otherwise the id is at the start of the key or value.
         let header = record
             .headers
             .into_iter()

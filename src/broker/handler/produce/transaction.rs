@@ -1,11 +1,14 @@
-//! Verifies transactional batches. Before a batch opens a transaction in a partition, the coordinator must confirm that the partition
-//! belongs to the transaction. Later requests on the connection wait for the confirmation, so batches keep their order.
+//! Verifies transactional batches. Before a batch opens a transaction in a partition, the
+//! coordinator must confirm that the partition belongs to the transaction. Later requests on the
+//! connection wait for the confirmation, so batches keep their order.
 //!
-//! If the opening batch fails with a retriable error, the producer's later batches must fail too. A log accepts any sequence number from
-//! an unknown producer. If the log accepted a later batch, every retry of the opening batch would be out of order.
+//! If the opening batch fails with a retriable error, the producer's later batches must fail too. A
+//! log accepts any sequence number from an unknown producer. If the log accepted a later batch,
+//! every retry of the opening batch would be out of order.
 //!
-//! The opening batch may also be queued but not appended yet: the log is being created, repaired or moved, or another thread is writing
-//! to the log. The later batches are then not refused, but wait for the outcome of the opening batch.
+//! The opening batch may also be queued but not appended yet: the log is being created, repaired or
+//! moved, or another thread is writing to the log. The later batches are then not refused, but wait
+//! for the outcome of the opening batch.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -34,10 +37,12 @@ use crate::wait::PendingResults;
 
 /// The first version whose producers understand `TRANSACTION_ABORTABLE`.
 const FIRST_VERSION_WITH_TRANSACTION_ABORTABLE: i16 = 11;
-/// The first `Produce` version in which a batch implicitly adds its partition to the transaction (transaction version 2, KIP-890).
+/// The first `Produce` version in which a batch implicitly adds its partition to the transaction
+/// (transaction version 2, KIP-890).
 const FIRST_VERSION_WITH_TRANSACTIONS_V2: i16 = 12;
-/// How often `await_batch_that_opens_transaction` checks whether the first batch of a transaction was refused.
-/// Polling is needed because a refusal does not change the partition, and so does not wake the tasks that watch the partition.
+/// How often `await_batch_that_opens_transaction` checks whether the first batch of a transaction
+/// was refused. Polling is needed because a refusal does not change the partition, and so does not
+/// wake the tasks that watch the partition.
 const FIRST_BATCH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the batch's header if the batch is transactional.
@@ -46,8 +51,8 @@ pub(super) fn header_if_transactional(batch: &[u8]) -> Option<BatchHeader> {
     header.attributes().is_transactional().then_some(header)
 }
 
-/// Identifies the producer of a request's transactional batches, and fails if they name different producers. Batches without a producer are
-/// ignored here, because validation refuses them.
+/// Identifies the producer of a request's transactional batches, and fails if they name different
+/// producers. Batches without a producer are ignored here, because validation refuses them.
 pub(super) fn identify_producer(
     cx: &Context,
     transactional_id: &str,
@@ -74,7 +79,8 @@ pub(super) fn identify_producer(
     }))
 }
 
-/// Returns the target replica and the base sequence of the batch, if the batch is transactional and has not been refused.
+/// Returns the target replica and the base sequence of the batch, if the batch is transactional and
+/// has not been refused.
 fn transactional_target(batch: &PartitionBatch) -> Option<(&Arc<Replica>, Sequence)> {
     batch
         .target
@@ -96,8 +102,9 @@ fn is_transaction_open(replica: &Replica, claim: &TransactionIdentity) -> bool {
     matches!(&**replica.view(), View::Led(led) if led.log.has_open_transaction(claim.producer, claim.epoch))
 }
 
-/// Verifies each transactional batch, asking the transaction coordinator where necessary.
-/// Each such batch is either refused or marked `Writer::Verified`, which allows the batch to open a transaction in the log.
+/// Verifies each transactional batch, asking the transaction coordinator where necessary. Each such
+/// batch is either refused or marked `Writer::Verified`, which allows the batch to open a
+/// transaction in the log.
 pub(super) async fn verify_batches(cx: &Context, resolved: &mut ResolvedRequest) {
     let Some(claim) = &resolved.claim else { return };
     let mut asked = Vec::new();
@@ -111,8 +118,8 @@ pub(super) async fn verify_batches(cx: &Context, resolved: &mut ResolvedRequest)
         let verification = match begin_verification(cx, &replica, claim).await {
             Ok(verification) => verification,
             Err(code) => {
-                // `OFFSET_NOT_AVAILABLE` means that the log is still opening. Producers do not expect that code.
-                // Send `NOT_ENOUGH_REPLICAS` instead, which makes them retry.
+                // `OFFSET_NOT_AVAILABLE` means that the log is still opening. Producers do not
+                // expect that code. Send `NOT_ENOUGH_REPLICAS` instead, which makes them retry.
                 let is_opening = code == ErrorCode::OffsetNotAvailable;
                 batch.target = Err(if is_opening {
                     ErrorCode::NotEnoughReplicas
@@ -162,8 +169,9 @@ pub(super) async fn verify_batches(cx: &Context, resolved: &mut ResolvedRequest)
     }
 }
 
-/// If an earlier batch on this connection is about to open the transaction in the partition, waits for that batch.
-/// The wait ends when the transaction is open, when the earlier request has results for all its partitions, or at `deadline`.
+/// If an earlier batch on this connection is about to open the transaction in the partition, waits
+/// for that batch. The wait ends when the transaction is open, when the earlier request has results
+/// for all its partitions, or at `deadline`.
 async fn await_batch_that_opens_transaction(
     cx: &Context,
     replica: &Arc<Replica>,
@@ -193,7 +201,8 @@ async fn await_batch_that_opens_transaction(
     .await;
 }
 
-/// If the batch opens a transaction in the partition, remembers `request`, so that later batches can wait for the request's outcome.
+/// If the batch opens a transaction in the partition, remembers `request`, so that later batches
+/// can wait for the request's outcome.
 pub(super) fn track_batch_if_it_opens_transaction(
     cx: &Context,
     batch: &PartitionBatch,
@@ -210,8 +219,9 @@ pub(super) fn track_batch_if_it_opens_transaction(
     }
 }
 
-/// Called when the batch `batch` is answered with `code`. A connection's later batches for a partition wait for the batch that opens
-/// the transaction there. This ends that wait if `batch` is a submitted transactional batch that the client will not retry.
+/// Called when the batch `batch` is answered with `code`. A connection's later batches for a
+/// partition wait for the batch that opens the transaction there. This ends that wait if `batch` is
+/// a submitted transactional batch that the client will not retry.
 pub(super) fn untrack_batch_unless_retriable(
     cx: &Context,
     batch: &PartitionBatch,

@@ -379,7 +379,8 @@ fn a_broker_serves_only_its_own_loggers_and_validates_changes() {
     });
 }
 
-/// Regression: kafka-configs.sh reported "Completed updating config" for keys that the broker ignores, or reads only at startup.
+/// Regression: kafka-configs.sh reported "Completed updating config" for keys that the broker
+/// ignores, or reads only at startup.
 #[test]
 fn a_rejected_broker_config_change_reports_the_reason() {
     with_test_node(&[], |world| async move {
@@ -507,7 +508,8 @@ fn update_features_accepts_only_valid_level_changes() {
     });
 }
 
-/// Regression: a request that changed `log.retention.ms` failed if it also changed a key that ottla ignores, such as `num.io.threads`.
+/// Regression: a request that changed `log.retention.ms` failed if it also changed a key that ottla
+/// ignores, such as `num.io.threads`.
 #[test]
 fn an_ignored_dynamic_key_is_stored_and_described_as_unused() {
     with_test_node(&[], |world| async move {

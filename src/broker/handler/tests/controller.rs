@@ -1,4 +1,5 @@
-//! Tests of a broker's calls to the controller. The controller runs on node 1, with its quorum in memory.
+//! Tests of a broker's calls to the controller. The controller runs on node 1, with its quorum in
+//! memory.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -40,7 +41,8 @@ impl Carry for FixedAnswerTransport {
     }
 }
 
-/// A fake controller that registers and unfences every broker, and records the heartbeats that it receives.
+/// A fake controller that registers and unfences every broker, and records the heartbeats that it
+/// receives.
 #[derive(Clone, Debug, Default)]
 struct RecordingController {
     heartbeats: Arc<Mutex<Vec<BrokerHeartbeatRequest>>>,
@@ -57,7 +59,8 @@ impl RecordingController {
     async fn wait_for_heartbeat_response(&self) {
         let count = || self.heartbeats.lock().len();
         let before = count();
-        // Wait for three heartbeats: the first may already be in flight, and the third proves that the second was answered.
+        // Wait for three heartbeats: the first may already be in flight, and the third proves that
+        // the second was answered.
         while count() < before + 3 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -195,7 +198,8 @@ fn a_heartbeat_is_accepted_only_with_the_current_broker_epoch() {
     });
 }
 
-/// Invariant M1: the controller refuses a node whose metadata image differs from the controller's image of the same version.
+/// Invariant M1: the controller refuses a node whose metadata image differs from the controller's
+/// image of the same version.
 #[test]
 fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
     with_test_node(&[], |world| async move {
@@ -241,7 +245,8 @@ fn nodes_of_other_clusters_and_diverged_nodes_are_rejected() {
 
 /// Invariant W1: a malformed call gets an explicit refusal.
 ///
-/// Regression: a malformed call got an empty answer, so the sender assumed that the receiver was still starting, and retried 300 times.
+/// Regression: a malformed call got an empty answer, so the sender assumed that the receiver was
+/// still starting, and retried 300 times.
 #[test]
 fn a_malformed_call_is_rejected_explicitly() {
     with_test_node(&[], |world| async move {
@@ -258,7 +263,8 @@ fn a_malformed_call_is_rejected_explicitly() {
     });
 }
 
-/// Returns a controller channel that sends its calls to the quorum's leader, node 2, over the transport `carry`.
+/// Returns a controller channel that sends its calls to the quorum's leader, node 2, over the
+/// transport `carry`.
 fn channel_to_leader(world: &TestNode, carry: impl Carry + 'static) -> ControllerChannel {
     let led_by = || FakeQuorumWithLeader(Some(NodeId(2)));
     let runtime = tokio::runtime::Handle::current();
@@ -271,8 +277,8 @@ fn channel_to_leader(world: &TestNode, carry: impl Carry + 'static) -> Controlle
     )
 }
 
-/// Regression: a node was decommissioned during a network partition. Afterwards the node knew no quorum leader to contact, so it never
-/// learned of its removal and kept running.
+/// Regression: a node was decommissioned during a network partition. Afterwards the node knew no
+/// quorum leader to contact, so it never learned of its removal and kept running.
 #[test]
 fn a_node_that_knows_no_leader_calls_another_quorum_member() {
     with_test_node(&[], |world| async move {
@@ -291,7 +297,8 @@ fn a_node_that_knows_no_leader_calls_another_quorum_member() {
     });
 }
 
-/// Starts the task that registers the broker and sends its heartbeats. The callback that would stop the node panics instead.
+/// Starts the task that registers the broker and sends its heartbeats. The callback that would stop
+/// the node panics instead.
 fn start_registration_and_heartbeats(
     world: &TestNode,
     recorder: &RecordingController,
@@ -339,9 +346,10 @@ fn a_broker_asks_to_be_fenced_while_a_request_thread_hangs() {
     });
 }
 
-/// Regression: a process that was both controller and broker was paused, and the quorum elected another controller. After the pause, the
-/// old controller answered the broker's heartbeat with an error. The broker took that answer as proof that it still led its partitions,
-/// and accepted writes.
+/// Regression: a process that was both controller and broker was paused, and the quorum elected
+/// another controller. After the pause, the old controller answered the broker's heartbeat with an
+/// error. The broker took that answer as proof that it still led its partitions, and accepted
+/// writes.
 #[test]
 fn after_a_process_pause_the_broker_waits_for_a_conclusive_heartbeat_response() {
     let interval = ("broker.heartbeat.interval.ms", "20");
@@ -374,7 +382,8 @@ fn after_a_process_pause_the_broker_waits_for_a_conclusive_heartbeat_response() 
     });
 }
 
-/// Regression: a failed directory was reported only with the next regular heartbeat, and its partitions had no leader until then.
+/// Regression: a failed directory was reported only with the next regular heartbeat, and its
+/// partitions had no leader until then.
 #[test]
 fn a_failed_directory_is_reported_at_once() {
     let interval = ("broker.heartbeat.interval.ms", "60000");
@@ -407,11 +416,13 @@ fn a_failed_directory_is_reported_at_once() {
     });
 }
 
-/// Retrying a call whose answer cannot be decoded is pointless, because the controller would send the same answer again.
+/// Retrying a call whose answer cannot be decoded is pointless, because the controller would send
+/// the same answer again.
 #[test]
 fn a_call_with_an_undecodable_answer_is_not_retried() {
     with_test_node(&[], |world| async move {
-        // The three answers are: a truncated `Answer::Ok`, `Answer::Unanswerable`, and a kind of answer that this release does not know.
+        // The three answers are: a truncated `Answer::Ok`, `Answer::Unanswerable`, and a kind of
+        // answer that this release does not know.
         for response_bytes in [&b"\0"[..], b"\x04", b"\x7f"] {
             let parrot = FixedAnswerTransport {
                 response_bytes,
@@ -449,7 +460,8 @@ fn a_call_with_an_undecodable_answer_is_not_retried() {
     });
 }
 
-/// If the controller on another node finds a forwarded request malformed, the broker does not retry. It closes the client's connection.
+/// If the controller on another node finds a forwarded request malformed, the broker does not
+/// retry. It closes the client's connection.
 #[test]
 fn a_malformed_request_is_forwarded_only_once() {
     with_test_node(&[], |world| async move {
@@ -521,7 +533,8 @@ fn without_a_network_only_a_local_controller_answers() {
     });
 }
 
-/// Regression: when all nodes stopped at once, the last node waited half a minute for a controller to answer a client's request.
+/// Regression: when all nodes stopped at once, the last node waited half a minute for a controller
+/// to answer a client's request.
 #[test]
 fn stopping_the_channel_fails_pending_controller_calls() {
     with_test_node(&[], |world| async move {

@@ -1,4 +1,5 @@
-//! Tests of the data path. They send encoded requests to a broker that has real logs on a simulated disk, and decode its responses.
+//! Tests of the data path. They send encoded requests to a broker that has real logs on a simulated
+//! disk, and decode its responses.
 
 mod cold;
 mod fetch;
@@ -26,7 +27,8 @@ use super::*;
 use crate::dispatch::Dispatcher;
 use crate::reply::{CloseReason, Service};
 
-/// Starts a data directory on the simulated disk. The directory has no I/O threads, so the caller must spawn `run_log_dir_io_loop` for it.
+/// Starts a data directory on the simulated disk. The directory has no I/O threads, so the caller
+/// must spawn `run_log_dir_io_loop` for it.
 pub(super) fn start_log_dir(disk: &SimDisk, number: usize, map: Arc<ReplicaMap>) -> Arc<LogDir> {
     let path = PathBuf::from(format!("/data{number}"));
     let mut options = LogDirOptions::new(
@@ -72,7 +74,8 @@ impl TestNode {
         assert_eq!(self.try_append().await, ErrorCode::None);
     }
 
-    /// Tries to append one record to partition 0 of topic "t", and returns the response's error code.
+    /// Tries to append one record to partition 0 of topic "t", and returns the response's error
+    /// code.
     pub(in crate::handler) async fn try_append(&self) -> ErrorCode {
         let answer = produce::produce(self, &self.client(), 9, &batch_of(1, 10)).await;
         answer.error_code

@@ -1,4 +1,5 @@
-//! Tests of a broker with two data directories: the placement of replicas, and the effects of a directory that fails or hangs.
+//! Tests of a broker with two data directories: the placement of replicas, and the effects of a
+//! directory that fails or hangs.
 
 use std::collections::BTreeSet;
 
@@ -207,7 +208,8 @@ fn a_moving_replica_is_shown_in_both_directories() {
     });
 }
 
-/// One of two topics is deleted before the broker starts reporting replica directories. The other topic's replicas must still be reported.
+/// One of two topics is deleted before the broker starts reporting replica directories. The other
+/// topic's replicas must still be reported.
 #[test]
 fn a_deleted_topic_does_not_block_directory_reports() {
     with_test_node(TWO_LOG_DIRS, |world| async move {
@@ -227,7 +229,8 @@ fn a_deleted_topic_does_not_block_directory_reports() {
     });
 }
 
-/// Regression: the Raft leader's disk hung during a sync of the Raft log. The node could commit nothing, but remained the leader.
+/// Regression: the Raft leader's disk hung during a sync of the Raft log. The node could commit
+/// nothing, but remained the leader.
 #[test]
 fn a_node_exits_if_its_quorum_directory_hangs_permanently() {
     for (at, must_end) in [(0, true), (1, false)] {

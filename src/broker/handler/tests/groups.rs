@@ -5,7 +5,8 @@ use ottla_wire::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatReques
 
 use super::*;
 
-/// The KIP-848 consumer protocol is disabled if `group.coordinator.rebalance.protocols` does not list `consumer`.
+/// The KIP-848 consumer protocol is disabled if `group.coordinator.rebalance.protocols` does not
+/// list `consumer`.
 #[test]
 fn the_consumer_protocol_is_refused_when_disabled() {
     let flags = [("group.coordinator.rebalance.protocols", "classic")];

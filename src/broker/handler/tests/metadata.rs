@@ -186,7 +186,8 @@ fn authorized_operations_are_included_on_request() {
             ..request(None, false)
         };
         let response = call_api!(world, Metadata, 8, handle, request);
-        // One bit is set for each operation that applies to the resource, at the position of Kafka's code for that operation.
+        // One bit is set for each operation that applies to the resource, at the position of
+        // Kafka's code for that operation.
         assert_eq!(response.cluster_authorized_operations, 0b1_1111_1010_0000);
         assert_eq!(
             response.topics[0].topic_authorized_operations,
@@ -195,7 +196,8 @@ fn authorized_operations_are_included_on_request() {
     });
 }
 
-/// The broker avoids an empty broker list, because librdkafka would then forget all brokers and send no request for five minutes.
+/// The broker avoids an empty broker list, because librdkafka would then forget all brokers and
+/// send no request for five minutes.
 #[test]
 fn a_broker_lists_itself_when_all_brokers_are_fenced() {
     with_test_node(&[], |world| async move {
@@ -212,8 +214,8 @@ fn a_broker_lists_itself_when_all_brokers_are_fenced() {
     });
 }
 
-/// Responses neither list a fenced broker nor name it as a leader, not even in a leader hint, provided that another broker is live
-/// (KAFKA-15220, KAFKA-15390).
+/// Responses neither list a fenced broker nor name it as a leader, not even in a leader hint,
+/// provided that another broker is live (KAFKA-15220, KAFKA-15390).
 #[test]
 fn fenced_brokers_are_not_advertised_to_clients() {
     with_test_node(&[], |world| async move {
@@ -249,7 +251,8 @@ fn fenced_brokers_are_not_advertised_to_clients() {
     });
 }
 
-/// Regression: librdkafka waited an extra second if the response that named a new leader no longer listed the old leader.
+/// Regression: librdkafka waited an extra second if the response that named a new leader no longer
+/// listed the old leader.
 #[test]
 fn a_dead_broker_stays_listed_briefly_for_librdkafka() {
     use ottla_controller::command::CreateTopics;

@@ -1,7 +1,8 @@
-//! Decides whether a log's retention or compaction has been blocked for too long, and tells the operator how to unblock it. Pure: it uses
-//! no I/O and no clock.
+//! Decides whether a log's retention or compaction has been blocked for too long, and tells the
+//! operator how to unblock it. Pure: it uses no I/O and no clock.
 //!
-//! Each threshold is derived from the setting that limits the normal delay, so that normal operation raises no problem.
+//! Each threshold is derived from the setting that limits the normal delay, so that normal
+//! operation raises no problem.
 
 use std::time::Duration;
 
@@ -9,30 +10,34 @@ use ottla_metadata::{BrokerId, PartitionIndex};
 use ottla_storage::holdup::{Holdup, Postdated};
 use ottla_storage::time::{MonoMillis, WallMillis};
 
-/// How long a transaction may exceed the maximum transaction timeout before it is reported. This allows for a coordinator failover.
+/// How long a transaction may exceed the maximum transaction timeout before it is reported. This
+/// allows for a coordinator failover.
 const ABORT_GRACE_PERIOD: Duration = Duration::from_secs(20);
-/// Compaction is considered stalled if it makes no progress for this many periods of `log.cleaner.backoff.ms`, or for
-/// `STALL_TIMEOUT_MIN` if that is longer.
+/// Compaction is considered stalled if it makes no progress for this many periods of
+/// `log.cleaner.backoff.ms`, or for `STALL_TIMEOUT_MIN` if that is longer.
 const STALL_TIMEOUT_IN_CLEANER_BACKOFFS: u32 = 20;
 const STALL_TIMEOUT_MIN: Duration = Duration::from_secs(30);
 /// The minimum number of consecutive failed compaction passes for a problem to be reported.
 /// A single failure is normal after a log truncation or a config change.
 const FAILED_COMPACTIONS_BEFORE_REPORT: u32 = 3;
 
-/// The partition's state and the settings that decide whether its retention or compaction has been blocked for too long.
+/// The partition's state and the settings that decide whether its retention or compaction has been
+/// blocked for too long.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionCleanupContext<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: PartitionIndex,
     pub(super) now: MonoMillis,
     pub(super) wall: WallMillis,
-    /// Whether this broker leads the partition. Some causes of delayed retention or compaction are reported only by the leader, to avoid
-    /// duplicate reports.
+    /// Whether this broker leads the partition. Some causes of delayed retention or compaction are
+    /// reported only by the leader, to avoid duplicate reports.
     pub(super) is_leader: bool,
-    /// Whether the topic is mirrored. If so, open transactions are not reported, because only the source cluster can end them.
+    /// Whether the topic is mirrored. If so, open transactions are not reported, because only the
+    /// source cluster can end them.
     pub(super) is_mirrored: bool,
     pub(super) out_of_sync: Vec<BrokerId>,
-    /// The value of `transaction.max.timeout.ms`. A transaction that stays open well beyond this time is reported as hanging.
+    /// The value of `transaction.max.timeout.ms`. A transaction that stays open well beyond this
+    /// time is reported as hanging.
     pub(super) transaction_timeout_max: Duration,
     /// The value of `log.cleaner.backoff.ms`, or `None` if the log cleaner is disabled.
     pub(super) backoff: Option<Duration>,
@@ -63,7 +68,8 @@ impl PartitionCleanupContext<'_> {
     }
 
     /// How long an open transaction has blocked `read_committed` consumers.
-    /// Returns `None` if `holdup` is not a transaction, if this broker is not the leader, or if the topic is mirrored.
+    /// Returns `None` if `holdup` is not a transaction, if this broker is not the leader, or if the
+    /// topic is mirrored.
     pub(super) fn transaction_age(&self, holdup: &Holdup) -> Option<Duration> {
         let Holdup::Transaction { since, .. } = holdup else {
             return None;
@@ -141,8 +147,9 @@ impl PartitionCleanupContext<'_> {
                 })
             }
             Holdup::Deletes { horizon, delete_retention } => {
-                // Expired tombstones are being kept because another replica may still need them. Report that only if a replica is out of
-                // sync. If all are in sync, one of them is either just slow to compact, or fails to compact and reports that itself.
+                // Expired tombstones are being kept because another replica may still need them.
+                // Report that only if a replica is out of sync. If all are in sync, one of them is
+                // either just slow to compact, or fails to compact and reports that itself.
                 let absent = self.out_of_sync.first().filter(|_| self.is_leader)?;
                 let is_late = horizon.saturating_add(self.stall_timeout()?.max(*delete_retention)) < self.wall;
                 is_late.then(|| BlockedCleanup {
@@ -229,7 +236,8 @@ mod tests {
         }
     }
 
-    /// Describes a log whose compaction failed `count` times in `within` seconds. The last failure was an hour ago.
+    /// Describes a log whose compaction failed `count` times in `within` seconds. The last failure
+    /// was an hour ago.
     fn repeated_compaction_failures(count: u32, within: u32) -> Holdup {
         Holdup::Failures {
             first_at: mono_from_secs(NOW_SECS - HOUR_SECS - within),

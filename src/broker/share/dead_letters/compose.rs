@@ -1,8 +1,9 @@
-//! Builds a batch of *dead letters*, the records that a share group writes to its dead-letter topic. Each has any headers copied from the
-//! original record, followed by Kafka's dead-letter headers.
+//! Builds a batch of *dead letters*, the records that a share group writes to its dead-letter
+//! topic. Each has any headers copied from the original record, followed by Kafka's dead-letter
+//! headers.
 //!
-//! Every letter is adapted to the dead-letter topic's size limits and cleanup policy, because a refused letter would block all
-//! later letters.
+//! Every letter is adapted to the dead-letter topic's size limits and cleanup policy, because a
+//! refused letter would block all later letters.
 
 use std::sync::Arc;
 
@@ -13,12 +14,14 @@ use ottla_storage::batch::{BatchBuilder, Batches, Compression, HEADER_SIZE, NewR
 use ottla_storage::time::WallMillis;
 use ottla_storage::validate::Policy;
 
-/// If a source batch decompresses to more bytes than this, its records are not copied into their dead letters.
+/// If a source batch decompresses to more bytes than this, its records are not copied into their
+/// dead letters.
 const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
-/// If a record has more headers than this, neither its headers nor its value are copied into its dead letter. This limits the memory
-/// that copied headers take.
+/// If a record has more headers than this, neither its headers nor its value are copied into its
+/// dead letter. This limits the memory that copied headers take.
 const COPIED_HEADERS_MAX: u32 = 1 << 19;
-/// The maximum uncompressed size of a batch that holds more than one dead letter. It applies even if the topic allows larger batches.
+/// The maximum uncompressed size of a batch that holds more than one dead letter. It applies even
+/// if the topic allows larger batches.
 const MULTI_LETTER_BATCH_BYTES_MAX: usize = 1 << 20;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -38,9 +41,11 @@ pub(super) struct DeadLetterBatchBuilder {
 #[derive(Debug)]
 pub(super) struct DeadLetterBatch {
     pub(super) batch: Vec<u8>,
-    /// The offset in the source partition at which `batch` stops. The batch has the requested dead letters for all earlier offsets.
+    /// The offset in the source partition at which `batch` stops. The batch has the requested dead
+    /// letters for all earlier offsets.
     pub(super) end: i64,
-    /// The offsets of the records that were not copied in full into their dead letters, although the group's settings ask for full copies.
+    /// The offsets of the records that were not copied in full into their dead letters, although
+    /// the group's settings ask for full copies.
     pub(super) incomplete: Vec<i64>,
 }
 
@@ -77,8 +82,9 @@ impl UnfinishedBatch {
 }
 
 impl DeadLetterBatchBuilder {
-    /// Builds a batch with as many dead letters as fit. `source` holds the batches with the original records.
-    /// A record that is missing from `source` still gets a letter, but without the record's content.
+    /// Builds a batch with as many dead letters as fit. `source` holds the batches with the
+    /// original records. A record that is missing from `source` still gets a letter, but without
+    /// the record's content.
     pub(super) fn build_batch(&self, source: &[u8]) -> Result<DeadLetterBatch, Error> {
         let mut filling = UnfinishedBatch {
             builder: BatchBuilder::new(),
@@ -127,7 +133,8 @@ impl DeadLetterBatchBuilder {
         filling.finish(i64::MAX)
     }
 
-    /// Adds a letter to the batch. Returns `false` if the letter does not fit and must go into the next batch.
+    /// Adds a letter to the batch. Returns `false` if the letter does not fit and must go into the
+    /// next batch.
     fn try_add_letter(
         &self,
         filling: &mut UnfinishedBatch,
@@ -144,7 +151,8 @@ impl DeadLetterBatchBuilder {
             let size = self
                 .single_letter_batch(letter, content)?
                 .size_uncompressed();
-            // Leave an eighth of the limit free, because the topic may compress the batch, and compression can enlarge data.
+            // Leave an eighth of the limit free, because the topic may compress the batch, and
+            // compression can enlarge data.
             let size_max = (self.batch_size_max() / 8 * 7)
                 .min(self.policy.record_size_max)
                 .min(MULTI_LETTER_BATCH_BYTES_MAX);
@@ -165,11 +173,12 @@ impl DeadLetterBatchBuilder {
             .min(self.policy.segment_size_max)
     }
 
-    /// Starts a batch whose first record is the dead letter `letter`. Returns the batch, and which parts of the original record were
-    /// copied.
+    /// Starts a batch whose first record is the dead letter `letter`. Returns the batch, and which
+    /// parts of the original record were copied.
     ///
-    /// The first attempt copies the parts that `most` names. Later attempts copy less and less, until the batch fits the topic's size
-    /// limits. The batch uses the topic's codec. If the topic sets none, each attempt is made first without compression and then with zstd.
+    /// The first attempt copies the parts that `most` names. Later attempts copy less and less,
+    /// until the batch fits the topic's size limits. The batch uses the topic's codec. If the topic
+    /// sets none, each attempt is made first without compression and then with zstd.
     fn begin_batch_with_letter(
         &self,
         letter: Letter<'_>,

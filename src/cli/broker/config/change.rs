@@ -1,4 +1,5 @@
-//! `ottla broker config set` and `unset`. A change that has no effect on some broker is reported with the reason.
+//! `ottla broker config set` and `unset`. A change that has no effect on some broker is reported
+//! with the reason.
 
 use std::io::{self, Write};
 

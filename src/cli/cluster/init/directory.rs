@@ -198,7 +198,8 @@ impl Directory {
         let lock = || {
             private_file::create_directory(&self.root)?;
             let directory = File::open(&self.root)?;
-            // NFS cannot lock a directory. The comparison below still catches most overlapping runs.
+            // NFS cannot lock a directory. The comparison below still catches most overlapping
+            // runs.
             let _ = directory.lock();
             anyhow::Ok(directory)
         };

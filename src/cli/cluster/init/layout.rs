@@ -75,7 +75,8 @@ impl Node {
         format!("{}:{port}", Bracketed(&self.host))
     }
 
-    /// The colons of an IPv6 address are replaced, because scp and config providers split paths at them.
+    /// The colons of an IPv6 address are replaced, because scp and config providers split paths at
+    /// them.
     pub(super) fn directory(&self) -> String {
         self.host.replace(':', "_")
     }
@@ -124,7 +125,8 @@ pub(super) struct Layout {
     highest_id: Option<i32>,
     pub(super) aliases: Vec<String>,
     pub(super) settings: BTreeMap<String, String>,
-    /// The file with the authority's key, relative to the cluster's directory. `None` if the operator supplies the certificates.
+    /// The file with the authority's key, relative to the cluster's directory. `None` if the
+    /// operator supplies the certificates.
     pub(super) authority_key: Option<PathBuf>,
 }
 

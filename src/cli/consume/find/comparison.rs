@@ -55,7 +55,8 @@ pub(super) enum Comparison {
 }
 
 impl Comparison {
-    /// Splits a condition into its left side and its comparison. Returns `None` if it has no operator.
+    /// Splits a condition into its left side and its comparison. Returns `None` if it has no
+    /// operator.
     pub(super) fn split(text: &str) -> Result<Option<(&str, Self)>, String> {
         let mut rest = text;
         loop {
@@ -102,7 +103,8 @@ impl Comparison {
         Ok(Self::Time(orders, time))
     }
 
-    /// Returns `None` if the value is not of the kind that the comparison needs. `is_decimal` says that a string stands for a number.
+    /// Returns `None` if the value is not of the kind that the comparison needs. `is_decimal` says
+    /// that a string stands for a number.
     pub(super) fn holds_for(&self, found: &Value, is_decimal: bool) -> Option<bool> {
         let equals = |wanted: &Literal| {
             let decimal = found.as_str().filter(|_| is_decimal);
@@ -121,7 +123,8 @@ impl Comparison {
         })
     }
 
-    /// For a value that is not the wanted one, says how the condition would have to be written to match it.
+    /// For a value that is not the wanted one, says how the condition would have to be written to
+    /// match it.
     pub(super) fn near_miss(&self, found: &Value) -> Option<&'static str> {
         let Self::Equal(wanted) = self else {
             return None;

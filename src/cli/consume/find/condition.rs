@@ -31,7 +31,8 @@ impl Outcome {
         outcomes.max().unwrap_or(Self::Absent)
     }
 
-    /// Explains why the condition on `subject` may not mean what the user thinks, if this was its closest outcome.
+    /// Explains why the condition on `subject` may not mean what the user thinks, if this was its
+    /// closest outcome.
     fn doubt(self, subject: &str, comparison: Option<&Comparison>) -> Option<String> {
         match (self, comparison) {
             (Self::Absent, _) => Some(format!("no searched record has the {subject}")),
@@ -60,7 +61,8 @@ pub(super) struct FieldCondition {
     name: String,
     path: Path,
     comparison: Comparison,
-    /// The text before and after the first `=`. A field may really be called `items[0]`, and its value may start with `=`.
+    /// The text before and after the first `=`. A field may really be called `items[0]`, and its
+    /// value may start with `=`.
     verbatim: Option<(Path, Literal)>,
     /// Why the text is valid only if a record has a field of exactly that name, such as `a->b`.
     syntax_error: Option<String>,
@@ -111,7 +113,8 @@ impl FieldCondition {
         self.syntax_error.as_deref().filter(|_| !has_field)
     }
 
-    /// Checks a record's value, which is `None` if it is not JSON. `decimals` names the fields whose strings are numbers.
+    /// Checks a record's value, which is `None` if it is not JSON. `decimals` names the fields
+    /// whose strings are numbers.
     pub(super) fn check(&mut self, json: Option<&Value>, decimals: &[String]) -> bool {
         let outcome = json.map_or(Outcome::Absent, |json| self.judge(json, decimals));
         self.closest = self.closest.max(Some(outcome));

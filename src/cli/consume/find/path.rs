@@ -1,4 +1,5 @@
-//! The path to a field of a JSON value, spelled with dots, as in jq or `JSONPath`, or as a JSON pointer.
+//! The path to a field of a JSON value, spelled with dots, as in jq or `JSONPath`, or as a JSON
+//! pointer.
 
 use serde_json::Value;
 
@@ -7,7 +8,8 @@ const STEPS_MAX: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
-    /// The name of a member, or the position of an element. A negative position counts from the end.
+    /// The name of a member, or the position of an element. A negative position counts from the
+    /// end.
     Name(String),
     /// Each member or element.
     Any,
@@ -103,7 +105,8 @@ fn first_step(text: &str) -> Result<(Step, &str), &'static str> {
     Ok((step(name.trim()), parts.next().ok_or(UNCLOSED)?))
 }
 
-/// If the text starts with a part in single or double quotes, returns its content and the text after it.
+/// If the text starts with a part in single or double quotes, returns its content and the text
+/// after it.
 pub(super) fn quoted(text: &str) -> Option<(&str, &str)> {
     let quote = text
         .chars()

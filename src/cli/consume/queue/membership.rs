@@ -1,4 +1,5 @@
-//! The heartbeats that keep `ottla consume --queue` in its share group. Each one repeats the subscription, so a lost answer does no harm.
+//! The heartbeats that keep `ottla consume --queue` in its share group. Each one repeats the
+//! subscription, so a lost answer does no harm.
 
 use std::time::Duration;
 

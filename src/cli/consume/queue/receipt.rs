@@ -109,7 +109,8 @@ fn batches(
 mod tests {
     use super::*;
 
-    /// A rejected gap would become a dead letter, and a gap in place of an unprinted record would lose that record.
+    /// A rejected gap would become a dead letter, and a gap in place of an unprinted record would
+    /// lose that record.
     #[test]
     fn only_printed_offsets_of_a_queue_get_the_verdict() {
         let lent = [(0, 4), (7, 9)].map(|(first_offset, last_offset)| AcquiredRecords {

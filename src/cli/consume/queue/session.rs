@@ -1,4 +1,5 @@
-//! A share session with one leader. It holds no records when it fetches, so it simply starts again after a failure or a new assignment.
+//! A share session with one leader. It holds no records when it fetches, so it simply starts again
+//! after a failure or a new assignment.
 
 use std::mem;
 use std::time::Duration;
@@ -21,7 +22,8 @@ const RECORD_LIMIT: i8 = 1;
 pub(super) struct Session {
     group: String,
     member: String,
-    /// The epoch of the next request. It is `OPEN` while a request is in flight, and stays so if that fails.
+    /// The epoch of the next request. It is `OPEN` while a request is in flight, and stays so if
+    /// that fails.
     epoch: i32,
     id_partitions: Vec<TopicIdPartition>,
 }
@@ -109,7 +111,8 @@ impl Session {
         Ok(())
     }
 
-    /// Releases the records that were not printed. If this fails, the end of the connection has the same effect.
+    /// Releases the records that were not printed. If this fails, the end of the connection has the
+    /// same effect.
     pub(super) async fn close(&self, link: &Link) {
         if self.epoch != OPEN {
             let _ = link.call(&self.request(CLOSE, Vec::new())).await;

@@ -76,7 +76,8 @@ fn values(id: &Id, own_source: &str, entries: &[DescribeConfigsResourceResult<'_
         let canonical =
             |text: &str| settings::canonical(id, key, text).unwrap_or_else(|_| text.to_owned());
         if configs::source(entry.config_source) == own_source {
-            // The entry has the value in effect, which may be capped. Its first synonym has the value that was set.
+            // The entry has the value in effect, which may be capped. Its first synonym has the
+            // value that was set.
             let given = entry.synonyms.first().map_or(&entry.value, |it| &it.value);
             if let Some(text) = given.as_deref() {
                 values.own.insert(key.to_owned(), canonical(text));

@@ -39,7 +39,8 @@ impl Parser<'_> {
                 }
             }
         }
-        // The registry would report an inherited level as the subject's own, so the difference would never go away.
+        // The registry would report an inherited level as the subject's own, so the difference
+        // would never go away.
         if subject.normalize.is_some() && subject.compatibility.is_none() {
             return Err(table.error("normalize needs compatibility beside it"));
         }

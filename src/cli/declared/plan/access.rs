@@ -78,8 +78,8 @@ impl Planner<'_> {
         );
     }
 
-    /// The ACLs that only `one` has. The caller's own permissions come first, because the first ACL of a resource can close it
-    /// to everybody else. Each Deny precedes the other Allows.
+    /// The ACLs that only `one` has. The caller's own permissions come first, because the first ACL
+    /// of a resource can close it to everybody else. Each Deny precedes the other Allows.
     fn only_in(&self, one: &State, other: &State) -> Vec<Acl> {
         let own = self.cluster.caller.principal.as_ref();
         let mut acls: Vec<Acl> = one.acls.difference(&other.acls).cloned().collect();

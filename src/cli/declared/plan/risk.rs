@@ -15,7 +15,8 @@ pub(in crate::declared) enum Risk {
     DeleteTopics,
     /// Delete users, ACLs that allow, quotas, schemas, and the settings of queues and groups
     Delete,
-    /// Let records go sooner: lower a retention, a compaction lag or a segment size, or turn tiering, backups or dead letters off
+    /// Let records go sooner: lower a retention, a compaction lag or a segment size, or turn
+    /// tiering, backups or dead letters off
     ShorterRetention,
     /// Change cleanup.policy
     CleanupPolicy,
@@ -34,7 +35,8 @@ impl std::fmt::Display for Risk {
     }
 }
 
-/// Compares the values in effect: a setting that is not set has the `inherited` value. If that is unknown, the worst is assumed.
+/// Compares the values in effect: a setting that is not set has the `inherited` value. If that is
+/// unknown, the worst is assumed.
 pub(super) fn of_edit(edit: &Edit, inherited: Option<&str>) -> Option<Risk> {
     let before = edit.from.as_deref().or(inherited);
     let after = edit.to.as_deref().or(inherited);

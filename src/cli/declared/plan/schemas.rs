@@ -1,7 +1,9 @@
-//! Plans the subjects of the registry. A registered version never changes, and a deletion is always soft.
+//! Plans the subjects of the registry. A registered version never changes, and a deletion is always
+//! soft.
 //!
-//! A version with an id needs the mode IMPORT. Those versions go first, so that the registry cannot give their ids to other schemas.
-//! The mode is part of the state, so the next plan restores it after an interruption.
+//! A version with an id needs the mode IMPORT. Those versions go first, so that the registry cannot
+//! give their ids to other schemas. The mode is part of the state, so the next plan restores it
+//! after an interruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +47,8 @@ fn last_number<'a>(versions: &Versions<'a>, subject: &'a str) -> Option<i32> {
         .map(|(key, _)| key.1)
 }
 
-/// Orders versions so that each follows its references and the earlier versions of its subject. `None` if they form a cycle.
+/// Orders versions so that each follows its references and the earlier versions of its subject.
+/// `None` if they form a cycle.
 fn ordered<'a>(versions: &Versions<'a>) -> Option<Vec<(Key<'a>, &'a Version)>> {
     let mut waiting = versions.clone();
     let mut order = Vec::new();

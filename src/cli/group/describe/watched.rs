@@ -1,4 +1,5 @@
-//! `ottla group describe --watch`. Warnings are part of the report, because each refresh clears the terminal.
+//! `ottla group describe --watch`. Warnings are part of the report, because each refresh clears the
+//! terminal.
 
 use std::io::{self, Write};
 

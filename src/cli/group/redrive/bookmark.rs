@@ -1,4 +1,5 @@
-//! Remembers which dead letters were sent back, as the start offsets of a share group without members.
+//! Remembers which dead letters were sent back, as the start offsets of a share group without
+//! members.
 //!
 //! The offsets of a consumer group would expire, after which old letters would be sent again.
 
@@ -42,7 +43,8 @@ impl Bookmark {
         stored(client, &share::bookmark_of(group)).await
     }
 
-    /// How many offsets were deleted before any run had read them, in a partition that now begins at `start`.
+    /// How many offsets were deleted before any run had read them, in a partition that now begins
+    /// at `start`.
     pub(super) fn missed(&self, place: &Place, start: i64) -> u64 {
         let of = |numbers: &BTreeMap<Place, i64>| numbers.get(place).copied().unwrap_or(0);
         let reached = of(&self.offsets).saturating_sub(of(&self.expired));

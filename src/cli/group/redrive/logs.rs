@@ -1,4 +1,5 @@
-//! Reads records at given offsets and writes single records. Each request follows its partition's leader until the timeout.
+//! Reads records at given offsets and writes single records. Each request follows its partition's
+//! leader until the timeout.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,7 +24,8 @@ use crate::topic::how_to_restore;
 /// A broker sends the first batch even if it is larger.
 const FETCH_BYTES: i32 = 64 << 10;
 const FETCH_WAIT_MS: i32 = 500;
-/// These limit the memory of a read, which may run inside a node. A read takes no further batch after `READ_BYTES`.
+/// These limit the memory of a read, which may run inside a node. A read takes no further batch
+/// after `READ_BYTES`.
 const READ_BYTES: usize = 4 << 20;
 const UNPACKED_BYTES_MAX: usize = 129 << 20;
 const HEADERS_MAX: usize = 1 << 20;

@@ -20,8 +20,9 @@ pub(super) struct GoalFlags {
     /// Reset to this offset
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
-    /// Reset to the first record at or after this time: RFC 3339, a date (UTC if it has no time zone), milliseconds since 1970, or a time
-    /// before now such as -15m; if all records are older, reset to the end
+    /// Reset to the first record at or after this time: RFC 3339, a date (UTC if it has no time
+    /// zone), milliseconds since 1970, or a time before now such as -15m; if all records are older,
+    /// reset to the end
     #[arg(long, visible_alias = "to-time", value_name = "TIME", value_parser = moment_ms, allow_hyphen_values = true)]
     to_datetime: Option<i64>,
     /// Move the current offset forwards by N, or backwards if N is negative

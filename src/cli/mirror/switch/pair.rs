@@ -105,8 +105,9 @@ impl<'a> Pair<'a> {
         self.reversal(answer, true).await
     }
 
-    /// Returns `None` if another run has reversed the source in the meantime. The source finishes the order of an interrupted run, and
-    /// then refuses this run's dry run because the mirror exists.
+    /// Returns `None` if another run has reversed the source in the meantime. The source finishes
+    /// the order of an interrupted run, and then refuses this run's dry run because the mirror
+    /// exists.
     async fn reversal(
         &mut self,
         answer: Result<Receipt>,
@@ -138,7 +139,8 @@ impl<'a> Pair<'a> {
     }
 }
 
-/// Finishes an interrupted reversal, and waits until every partition is being copied. A large topic may take much longer to catch up.
+/// Finishes an interrupted reversal, and waits until every partition is being copied. A large topic
+/// may take much longer to catch up.
 async fn await_start(client: &mut Client, name: &str, within: Duration) -> Result<()> {
     let status = find(client, name).await?;
     ensure!(

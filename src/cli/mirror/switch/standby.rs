@@ -1,4 +1,5 @@
-//! The switch of a standby. It makes the source read-only, so the source's clients may still be running.
+//! The switch of a standby. It makes the source read-only, so the source's clients may still be
+//! running.
 
 use std::io;
 
@@ -16,7 +17,8 @@ use crate::output::Report as _;
 use crate::waiting::Waiting;
 use crate::{confirm, message, say};
 
-/// The source stays writable while the copy is further behind than this, because its clients would wait for the whole backlog.
+/// The source stays writable while the copy is further behind than this, because its clients would
+/// wait for the whole backlog.
 const LAG_MS_MAX: u64 = 30_000;
 const WAYS_OUT: &str = "Run this command again to finish the switch. To give it up, check that `ottla mirror status` here \
     shows no promotion, and then run `ottla cluster writable` against the other cluster";
@@ -64,8 +66,9 @@ async fn check<'a>(pair: &mut Pair<'a>, done: Done) -> Result<Switch<'a>> {
         return Ok(switch);
     }
     if done.is_promoted {
-        // This refuses a source that was promoted after this cluster, so that the active cluster is not made read-only by mistake.
-        // It does not wait for the source's consumers, because a standby removes them.
+        // This refuses a source that was promoted after this cluster, so that the active cluster is
+        // not made read-only by mistake. It does not wait for the source's consumers, because a
+        // standby removes them.
         switch.reversal = pair.probe_reversal().await?;
         return Ok(switch);
     }
@@ -159,7 +162,8 @@ fn loses_no_more(now: &Outcome<'_>, shown: &Outcome<'_>) -> bool {
         && removals.all(|it| confirmed.contains(it))
 }
 
-/// Makes the source writable again if that is safe, and adds the state of the two clusters to the error.
+/// Makes the source writable again if that is safe, and adds the state of the two clusters to the
+/// error.
 async fn give_up(pair: &mut Pair<'_>, before: Done, error: Error) -> Error {
     let status = find(&mut pair.here, &pair.forward.name).await;
     let failure = Failure {

@@ -1,4 +1,5 @@
-//! The decisions of a standby's switch (pure). Whatever fails or is interrupted, the switch never leaves both clusters writable.
+//! The decisions of a standby's switch (pure). Whatever fails or is interrupted, the switch never
+//! leaves both clusters writable.
 
 /// The steps that have taken effect, in this run or an earlier one.
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +18,8 @@ pub(super) enum Step {
 }
 
 pub(super) const fn next(done: Done) -> Step {
-    // The reversal ends the read-only state, which must not be set again: it would outlast that cluster's next promotion.
+    // The reversal ends the read-only state, which must not be set again: it would outlast that
+    // cluster's next promotion.
     if done.is_reversed {
         return Step::AwaitStandby;
     }

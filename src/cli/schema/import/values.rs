@@ -1,4 +1,5 @@
-//! Reads the values of the topic `_schemas` (docs/formats/schemas.md), as `ottla consume` prints them.
+//! Reads the values of the topic `_schemas` (docs/formats/schemas.md), as `ottla consume` prints
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +51,8 @@ impl Entry {
     }
 }
 
-/// The last state of each version, in the order of the topic. A schema therefore comes after those that it references.
+/// The last state of each version, in the order of the topic. A schema therefore comes after those
+/// that it references.
 pub(super) fn parse(text: &str) -> Result<Vec<Entry>> {
     let mut latest = BTreeMap::<Place, (usize, Entry)>::new();
     let values = serde_json::Deserializer::from_str(text).into_iter::<Value>();

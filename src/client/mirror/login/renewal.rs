@@ -1,7 +1,9 @@
-//! Finds the credentials for each new connection, by reading the references again and fetching a token if one is due.
+//! Finds the credentials for each new connection, by reading the references again and fetching a
+//! token if one is due.
 //!
-//! A link replaces its connection before the SASL session ends, so this is also how a mirror re-authenticates. If a token
-//! cannot be renewed, it stays in use until it expires or the source refuses it.
+//! A link replaces its connection before the SASL session ends, so this is also how a mirror
+//! re-authenticates. If a token cannot be renewed, it stays in use until it expires or the source
+//! refuses it.
 
 #[cfg(test)]
 mod tests;
@@ -21,7 +23,8 @@ use tokio::time::Instant;
 use super::{Stored, Token, Value};
 use crate::Security;
 
-/// How long a failure, or credentials that the source has refused, stand before the token endpoint is asked again.
+/// How long a failure, or credentials that the source has refused, stand before the token endpoint
+/// is asked again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The longest pause between two attempts to replace a token that is still valid.
 const PAUSE_MAX: Duration = Duration::from_mins(1);
@@ -55,7 +58,8 @@ impl Term {
         end: Duration::ZERO,
     };
 
-    /// `lifetime` is zero if it is unknown. It may have begun at any time during the fetch, which `took` so long.
+    /// `lifetime` is zero if it is unknown. It may have begun at any time during the fetch, which
+    /// `took` so long.
     fn new(lifetime: Duration, took: Duration) -> Self {
         Self {
             // The other half of a token's lifetime is for the session that begins with it.
@@ -67,7 +71,8 @@ impl Term {
         }
     }
 
-    /// Puts off the next attempt, so that few connections wait for an endpoint that hangs. `None` if the outcome can no longer be used.
+    /// Puts off the next attempt, so that few connections wait for an endpoint that hangs. `None`
+    /// if the outcome can no longer be used.
     fn postponed(self, age: Duration) -> Option<Self> {
         if age >= self.end {
             return None;
@@ -106,7 +111,8 @@ async fn renew(
         if last.at.elapsed() < last.term.due {
             return last.outcome.clone();
         }
-        // The caller may time out during the fetch. Its next connection must not wait for the endpoint again.
+        // The caller may time out during the fetch. Its next connection must not wait for the
+        // endpoint again.
         last.keep();
     }
     let began = Instant::now();
@@ -147,7 +153,8 @@ impl Renewal {
         renew(&mut last, &resolved, self.build(&resolved)).await
     }
 
-    /// Notes that the source has refused a login with `used`. The token may have been revoked before its end.
+    /// Notes that the source has refused a login with `used`. The token may have been revoked
+    /// before its end.
     pub(crate) async fn note_refusal(&self, used: &Arc<Security>) {
         if let Some(last) = &mut *self.last.lock().await
             && last.outcome.as_ref().is_ok_and(|it| Arc::ptr_eq(it, used))

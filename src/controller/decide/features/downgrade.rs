@@ -1,4 +1,5 @@
-//! Decides whether a downgrade is allowed, by checking whether the cluster uses any feature that the lower level lacks.
+//! Decides whether a downgrade is allowed, by checking whether the cluster uses any feature that
+//! the lower level lacks.
 
 use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_config::registry::{self, is_topic_setting};
@@ -11,8 +12,8 @@ use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, TRANSACTION_TOPIC}
 
 use crate::command::{FeatureChange, FeatureErrorKind};
 
-/// Checks a downgrade to the feature level `wanted`. Returns the records that remove the metadata which that level does not support, or
-/// the first reason to refuse the downgrade.
+/// Checks a downgrade to the feature level `wanted`. Returns the records that remove the metadata
+/// which that level does not support, or the first reason to refuse the downgrade.
 pub(super) fn plan_downgrade(
     image: &MetadataImage,
     wanted: u16,
@@ -41,12 +42,14 @@ pub(super) fn plan_downgrade(
     Ok(records)
 }
 
-/// The result of checking, before a downgrade, whether the cluster uses a feature in one particular way (a `Usage`).
+/// The result of checking, before a downgrade, whether the cluster uses a feature in one particular
+/// way (a `Usage`).
 #[derive(Default)]
 struct FeatureUsageResult {
     /// The reason to refuse the downgrade, or `None` if the cluster does not depend on the feature.
     refusal: Option<FeatureErrorKind>,
-    /// The records that remove the feature's metadata. If the downgrade proceeds, they are always written, even for a safe downgrade.
+    /// The records that remove the feature's metadata. If the downgrade proceeds, they are always
+    /// written, even for a safe downgrade.
     removals: Vec<Record>,
 }
 
@@ -62,8 +65,9 @@ impl FeatureUsageResult {
         Self::without_removals(is_used.then_some(refusal))
     }
 
-    /// Treats the feature as in use if any of its metadata would have to be removed, that is, if `removals` is not empty. In that case the
-    /// result has `refusal` as the reason to refuse the downgrade.
+    /// Treats the feature as in use if any of its metadata would have to be removed, that is, if
+    /// `removals` is not empty. In that case the result has `refusal` as the reason to refuse the
+    /// downgrade.
     fn refuse_if_any_removals(removals: Vec<Record>, refusal: FeatureErrorKind) -> Self {
         let is_used = !removals.is_empty();
         Self {
@@ -137,8 +141,9 @@ fn check_feature_usage(image: &MetadataImage, usage: Usage, wanted: u16) -> Feat
                 plan_config_removals(image, |it| matches!(it, ConfigResource::ClientMetrics(_)));
             FeatureUsageResult::refuse_if_any_removals(removals, E::LosesSubscriptions { count })
         }
-        // Skip settings that another arm already removes. If the level `wanted` has no group configs, the `GroupConfigs` arm removes the
-        // share settings. If it has no share groups, the retry settings are removed together with the share settings.
+        // Skip settings that another arm already removes. If the level `wanted` has no group
+        // configs, the `GroupConfigs` arm removes the share settings. If it has no share groups,
+        // the retry settings are removed together with the share settings.
         Usage::ShareSettings if !Feature::GroupConfigs.exists_at(wanted) => {
             FeatureUsageResult::default()
         }
@@ -179,7 +184,8 @@ fn count_reassigning_partitions(image: &MetadataImage) -> usize {
         .count()
 }
 
-/// Whether a mirror or a mirrored topic exists. A mirrored topic can outlive its mirror, if the topic was deleted and later restored.
+/// Whether a mirror or a mirrored topic exists. A mirrored topic can outlive its mirror, if the
+/// topic was deleted and later restored.
 fn has_mirrors(image: &MetadataImage) -> bool {
     let mirrors = image.mirrors();
     mirrors.iter().next().is_some()
@@ -207,7 +213,8 @@ fn has_restoring_excluded_or_blocked_topic(image: &MetadataImage) -> bool {
         || settings.any(|it| it.contains_key(BACKUP_EXCLUDE))
 }
 
-/// Whether a topic is being restored from a backup while `Feature::Standby` is available. Such a restore may depend on that feature.
+/// Whether a topic is being restored from a backup while `Feature::Standby` is available. Such a
+/// restore may depend on that feature.
 fn restore_blocks_downgrade(image: &MetadataImage) -> bool {
     image.supports(Feature::Standby) && image.restoring_topics().next().is_some()
 }
@@ -223,8 +230,9 @@ fn has_version_2_mirror_secret(image: &MetadataImage) -> bool {
     mirrors.any(|(_, it)| it.secret.is_version_2())
 }
 
-/// Whether the broker has directories that are closed to new replicas. Checks `cordoned.log.dirs` as well as the broker's last report,
-/// because a stopped broker cannot report a recent change of that setting.
+/// Whether the broker has directories that are closed to new replicas. Checks `cordoned.log.dirs`
+/// as well as the broker's last report, because a stopped broker cannot report a recent change of
+/// that setting.
 fn has_cordoned_dirs(image: &MetadataImage, broker: BrokerId) -> bool {
     let set = image
         .broker_overrides(broker)
@@ -232,7 +240,8 @@ fn has_cordoned_dirs(image: &MetadataImage, broker: BrokerId) -> bool {
     set.is_some_and(|it| !it.is_empty()) || !image.directory_states(broker).cordoned.is_empty()
 }
 
-/// Returns the records that remove each share group setting that needs a higher feature level than `wanted`.
+/// Returns the records that remove each share group setting that needs a higher feature level than
+/// `wanted`.
 fn share_config_removal_records(image: &MetadataImage, wanted: u16) -> Vec<Record> {
     let (_, mut removals) = plan_config_removals(image, is_group_resource);
     removals.retain(
@@ -241,8 +250,9 @@ fn share_config_removal_records(image: &MetadataImage, wanted: u16) -> Vec<Recor
     removals
 }
 
-/// Finds the schema registry's settings, which the downgrade must remove. Also refuses a safe downgrade if the settings show that clients
-/// use the registry: either a topic validates schema ids, or the registry's own topic exists.
+/// Finds the schema registry's settings, which the downgrade must remove. Also refuses a safe
+/// downgrade if the settings show that clients use the registry: either a topic validates schema
+/// ids, or the registry's own topic exists.
 fn check_schema_registry_settings(image: &MetadataImage) -> FeatureUsageResult {
     let mut found = FeatureUsageResult::default();
     for (resource, values) in image.configs().iter() {
@@ -258,8 +268,9 @@ fn check_schema_registry_settings(image: &MetadataImage) -> FeatureUsageResult {
     found
 }
 
-/// Checks the setting `http.produce` before a downgrade that would remove it. A safe downgrade is refused if the setting has a value other
-/// than `off`. That value is exempt because an upgrade sets it automatically.
+/// Checks the setting `http.produce` before a downgrade that would remove it. A safe downgrade is
+/// refused if the setting has a value other than `off`. That value is exempt because an upgrade
+/// sets it automatically.
 fn check_http_produce_setting(image: &MetadataImage) -> FeatureUsageResult {
     let values = image.cluster_overrides();
     let Some(value) = values.and_then(|it| it.get(http_produce::KEY)) else {
@@ -274,8 +285,9 @@ fn check_http_produce_setting(image: &MetadataImage) -> FeatureUsageResult {
     }
 }
 
-/// Returns the records that purge all deleted topics, as a downgrade must. Also refuses a safe downgrade if the purge would lose
-/// something: a topic that can still be restored, or transaction markers that must still be written to a restored topic.
+/// Returns the records that purge all deleted topics, as a downgrade must. Also refuses a safe
+/// downgrade if the purge would lose something: a topic that can still be restored, or transaction
+/// markers that must still be written to a restored topic.
 fn check_deleted_topics(image: &MetadataImage) -> FeatureUsageResult {
     let all = || image.deletions().iter();
     let needed = all().filter(|it| it.topic.is_some() || it.unwritten().next().is_some());
@@ -290,7 +302,8 @@ fn check_deleted_topics(image: &MetadataImage) -> FeatureUsageResult {
     }
 }
 
-/// Returns the number of resources of one kind that have configs, and the records that remove those configs.
+/// Returns the number of resources of one kind that have configs, and the records that remove those
+/// configs.
 fn plan_config_removals(
     image: &MetadataImage,
     is_of_kind: fn(&ConfigResource) -> bool,

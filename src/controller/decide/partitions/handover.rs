@@ -1,8 +1,10 @@
-//! Planned leader changes, such as preferred elections. They replace a running leader only with its consent (invariant R14, decision 0051).
+//! Planned leader changes, such as preferred elections. They replace a running leader only with its
+//! consent (invariant R14, decision 0051).
 //!
-//! The leader may have acknowledged records with `acks=1` that no follower has yet. So instead of electing another replica at once, the
-//! controller asks the leader to hand over. The controller withdraws that request if, at a later update of the partition, the leader
-//! no longer needs to be replaced.
+//! The leader may have acknowledged records with `acks=1` that no follower has yet. So instead of
+//! electing another replica at once, the controller asks the leader to hand over. The controller
+//! withdraws that request if, at a later update of the partition, the leader no longer needs to be
+//! replaced.
 
 use std::iter::{Chain, Once, once};
 use std::option;
@@ -13,8 +15,8 @@ use ottla_metadata::{BrokerId, TopicId};
 
 use super::PartitionUpdate;
 
-/// How far a planned change of leader (a handover) has got in this partition update: whether the current leader is asked to hand its
-/// leadership over, or has already agreed.
+/// How far a planned change of leader (a handover) has got in this partition update: whether the
+/// current leader is asked to hand its leadership over, or has already agreed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HandoverState {
     None,
@@ -27,8 +29,8 @@ pub(super) enum HandoverState {
 #[derive(Debug)]
 pub(in crate::decide) struct PartitionRecords {
     pub(in crate::decide) change: PartitionChange,
-    /// The new value of the partition's `is_handing_over` flag, which asks the leader to give up its leadership. `None` if no record needs
-    /// to be written for the flag.
+    /// The new value of the partition's `is_handing_over` flag, which asks the leader to give up
+    /// its leadership. `None` if no record needs to be written for the flag.
     pub(super) handover: Option<bool>,
 }
 
@@ -47,13 +49,15 @@ impl IntoIterator for PartitionRecords {
 }
 
 impl PartitionUpdate<'_> {
-    /// Notes that the leader has agreed to the requested handover, so that this update may elect another replica.
+    /// Notes that the leader has agreed to the requested handover, so that this update may elect
+    /// another replica.
     pub(in crate::decide) const fn grant_handover(&mut self) {
         self.handover = HandoverState::Granted;
     }
 
-    /// Returns the current leader if it can take part in a planned leader change (a handover). Its broker must be running, its replica must
-    /// be online, and the feature level must support handovers.
+    /// Returns the current leader if it can take part in a planned leader change (a handover). Its
+    /// broker must be running, its replica must be online, and the feature level must support
+    /// handovers.
     fn leader_able_to_hand_over(&self) -> Option<BrokerId> {
         let image = self.eligibility.image;
         let leader = self.old.leader?;
@@ -82,10 +86,12 @@ impl PartitionUpdate<'_> {
         }
     }
 
-    /// Keeps `leader` for now, and asks it to hand over its leadership. A reassignment that would remove the leader stays in progress.
+    /// Keeps `leader` for now, and asks it to hand over its leadership. A reassignment that would
+    /// remove the leader stays in progress.
     ///
-    /// `settled` is the partition as it would be if the leader were replaced at once. If `settled` lists a follower as a replica but not
-    /// in the ISR, that follower leaves the ISR now, without waiting for the handover.
+    /// `settled` is the partition as it would be if the leader were replaced at once. If `settled`
+    /// lists a follower as a replica but not in the ISR, that follower leaves the ISR now, without
+    /// waiting for the handover.
     fn request_handover(&mut self, leader: BrokerId, settled: &Self) {
         self.handover = HandoverState::Requested;
         if !self.isr.contains(&leader) {
@@ -98,10 +104,13 @@ impl PartitionUpdate<'_> {
         self.update_elr();
     }
 
-    /// Cancels a reassignment by starting another one back to the old replicas. Does nothing and returns false unless both of these hold:
+    /// Cancels a reassignment by starting another one back to the old replicas. Does nothing and
+    /// returns false unless both of these hold:
     ///
-    /// - One of the replicas being added is already the leader, and is able to hand its leadership over.
-    /// - All old replicas are electable, so that the reverse reassignment can complete as soon as the leader hands over.
+    /// - One of the replicas being added is already the leader, and is able to hand its leadership
+    ///   over.
+    /// - All old replicas are electable, so that the reverse reassignment can complete as soon as
+    ///   the leader hands over.
     pub(super) fn try_reverse_reassignment(&mut self) -> bool {
         let leader = self.leader_able_to_hand_over();
         let is_led_by_new = leader.is_some_and(|id| self.adding.contains(&id));

@@ -1,4 +1,5 @@
-//! Tests the rules for changing one partition. Random changes check the epochs (invariant M2) and the replica lists (invariant M3).
+//! Tests the rules for changing one partition. Random changes check the epochs (invariant M2) and
+//! the replica lists (invariant M3).
 
 use ottla_metadata::record::{BrokerRegistration, Entry, FEATURE, PartitionState, Record};
 use proptest::prelude::*;
@@ -11,7 +12,8 @@ fn broker(id: i32) -> BrokerId {
     BrokerId::from_wire(id).unwrap()
 }
 
-/// Builds metadata with one partition in `state`, and with brokers 1 to 4. Only the brokers in `active` are unfenced.
+/// Builds metadata with one partition in `state`, and with brokers 1 to 4. Only the brokers in
+/// `active` are unfenced.
 fn image_with_partition(state: PartitionState, active: &[i32]) -> MetadataImage {
     let mut records = vec![Record::FeatureLevel {
         name: FEATURE.to_owned(),
@@ -75,7 +77,8 @@ const CLEAN_ELECTION_RULES: ElectionRules = ElectionRules {
     is_unclean_election_allowed: false,
 };
 
-/// Applies `update` to the image's only partition. Returns the partition's new state, or `None` if nothing changed.
+/// Applies `update` to the image's only partition. Returns the partition's new state, or `None` if
+/// nothing changed.
 fn apply_update(
     image: &MetadataImage,
     rules: &ElectionRules,
@@ -204,7 +207,8 @@ fn an_election_from_the_elr_keeps_the_other_elr_members_while_below_min_isr() {
     let after = apply_update(&image, &two, |_| ()).unwrap();
     assert_eq!(after.leader, Some(broker(3)));
     assert_eq!((after.isr, after.elr), (vec![broker(3)], vec![broker(2)]));
-    // With a `min_isr` of 1, the new leader alone can advance the high watermark, so the ELR is cleared.
+    // With a `min_isr` of 1, the new leader alone can advance the high watermark, so the ELR is
+    // cleared.
     let after = apply_update(&image, &CLEAN_ELECTION_RULES, |_| ()).unwrap();
     assert!(after.elr.is_empty());
 }
@@ -228,7 +232,8 @@ fn a_reassignment_completes_when_all_targets_are_in_sync() {
     assert_eq!(after.leader_epoch.get(), 6);
 }
 
-/// A decommission waited for a broker that was down, although the move neither added nor removed its replica.
+/// A decommission waited for a broker that was down, although the move neither added nor removed
+/// its replica.
 #[test]
 fn a_reassignment_waits_for_a_replica_that_stays_only_if_the_isr_would_shrink() {
     for (adding, is_complete) in [(vec![4], true), (vec![], false)] {
@@ -245,8 +250,8 @@ fn a_reassignment_waits_for_a_replica_that_stays_only_if_the_isr_would_shrink() 
 }
 
 proptest! {
-    /// Whichever replica leaves the ISR, the partition's epochs and replica sets stay valid (invariants M2 and M3), and only an active
-    /// broker is elected.
+    /// Whichever replica leaves the ISR, the partition's epochs and replica sets stay valid
+    /// (invariants M2 and M3), and only an active broker is elected.
     #[test]
     fn any_isr_shrink_keeps_the_invariants(
         isr in prop::sample::subsequence(vec![1, 2, 3], 0..=3),
@@ -263,7 +268,8 @@ proptest! {
         let after = apply_update(&image, &rules, |update| {
             if is_lost { update.remove_from_isr_and_elr(broker(leaving)) } else { update.remove_from_isr(broker(leaving)) }
         });
-        // `apply_update` has applied the records to the image, which validates the epochs and replica lists (invariants M2 and M3).
+        // `apply_update` has applied the records to the image, which validates the epochs and
+        // replica lists (invariants M2 and M3).
         let Some(after) = after else { return Ok(()) };
         if let Some(elected) = after.leader {
             prop_assert!(active.contains(&elected.get()));

@@ -1,7 +1,9 @@
-//! Protects the data in the object store when two copies of one cluster run separately and write to the same prefix (decision 0046).
+//! Protects the data in the object store when two copies of one cluster run separately and write to
+//! the same prefix (decision 0046).
 //!
-//! Each copy writes tokens, called *stamps*, to the store. Brokers detect the other copy when they find its stamps. If the other copy
-//! has uploaded later records of a partition than this copy has, the partition is *overtaken* and refuses writes.
+//! Each copy writes tokens, called *stamps*, to the store. Brokers detect the other copy when they
+//! find its stamps. If the other copy has uploaded later records of a partition than this copy has,
+//! the partition is *overtaken* and refuses writes.
 
 use std::collections::BTreeSet;
 
@@ -24,8 +26,9 @@ pub(super) fn compare_and_set_stamp(
     if old.stamp != base {
         return Err(RemoteError::Outdated);
     }
-    // Clear the list `overtaken`, whose partitions refuse writes because a clone of the cluster has uploaded later records. A partition
-    // stays listed if, after a quorum recovery, its leader has yet to choose between the local and the uploaded records.
+    // Clear the list `overtaken`, whose partitions refuse writes because a clone of the cluster has
+    // uploaded later records. A partition stays listed if, after a quorum recovery, its leader has
+    // yet to choose between the local and the uploaded records.
     let is_undecided = |key: &WirePartitionKey| {
         parse_partition_key(*key).is_some_and(|(topic, index)| {
             image.is_tiered(topic) && image.may_have_forgotten_uploads(topic, index)
@@ -36,8 +39,9 @@ pub(super) fn compare_and_set_stamp(
         Some(next),
         old.overtaken.iter().copied().filter(is_undecided).collect(),
     );
-    // `overtaken` lists the partitions for which a clone of this cluster has uploaded records. Those records may exist only in the object
-    // store. So if the list had entries, set `is_held`, which suspends the deletion of unused objects until an operator resumes it.
+    // `overtaken` lists the partitions for which a clone of this cluster has uploaded records.
+    // Those records may exist only in the object store. So if the list had entries, set `is_held`,
+    // which suspends the deletion of unused objects until an operator resumes it.
     if let Some(store) = image.remote().store().filter(|_| !old.overtaken.is_empty()) {
         records.insert(
             0,
@@ -69,8 +73,9 @@ fn parse_partition_key(key: WirePartitionKey) -> Option<(TopicId, PartitionIndex
 
 /// Returns the metadata records that store `stamp` and `overtaken`.
 ///
-/// `overtaken` lists the partitions that must refuse writes, because a clone of this cluster has uploaded records that they lack. A
-/// leader checks that list only once per leader epoch, so a partition that enters or leaves the list gets a new leader epoch.
+/// `overtaken` lists the partitions that must refuse writes, because a clone of this cluster has
+/// uploaded records that they lack. A leader checks that list only once per leader epoch, so a
+/// partition that enters or leaves the list gets a new leader epoch.
 fn store_history_records(
     image: &MetadataImage,
     stamp: Option<Stamp>,
@@ -133,9 +138,10 @@ pub(super) fn adopt_store_prefix(
             .unwrap_or_default();
         let mut new = old.clone();
         let is_unlimited = |name: &str| old.get(name).is_some_and(|it| it == "-1");
-        // Re-enable tiering only for topics with unlimited retention. A retention limit in the recovered metadata may be outdated, and
-        // could make the topic delete its remote records at once. This rule does not exclude the topics that a quorum recovery has
-        // rebuilt from their logs, because they are given unlimited retention.
+        // Re-enable tiering only for topics with unlimited retention. A retention limit in the
+        // recovered metadata may be outdated, and could make the topic delete its remote records at
+        // once. This rule does not exclude the topics that a quorum recovery has rebuilt from their
+        // logs, because they are given unlimited retention.
         if is_unlimited(topic_keys::RETENTION_MS.key.name)
             && is_unlimited(topic_keys::RETENTION_BYTES.key.name)
             && image.mirrors().writer_of(topic.id()).is_none()

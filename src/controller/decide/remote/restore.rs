@@ -1,7 +1,9 @@
-//! Restores a topic from a backup. It creates the topic, and makes the topic writable once its records have been copied (decision 0047).
+//! Restores a topic from a backup. It creates the topic, and makes the topic writable once its
+//! records have been copied (decision 0047).
 //!
-//! The topic follows the rules for mirrored topics (invariants X1 to X3), with the backup as its source. From feature level 20 on it starts
-//! in `Phase::Frozen`, so that consumer groups wait until their offsets have been restored.
+//! The topic follows the rules for mirrored topics (invariants X1 to X3), with the backup as its
+//! source. From feature level 20 on it starts in `Phase::Frozen`, so that consumer groups wait
+//! until their offsets have been restored.
 
 use ottla_metadata::epochs::{self, RaiseError};
 use ottla_metadata::feature::Feature;
@@ -85,8 +87,8 @@ pub(super) fn finish(
         .restoring_topics()
         .find(|(topic, _)| topic.id().to_bytes() == id);
     let (topic, state) = found.ok_or(RemoteError::Outdated)?;
-    // Refuse the request if a leader epoch has changed since the end offsets were reported. After an unclean election, the new leader may
-    // still have records to copy from the backup.
+    // Refuse the request if a leader epoch has changed since the end offsets were reported. After
+    // an unclean election, the new leader may still have records to copy from the backup.
     if !topic
         .partitions()
         .map(|(_, it)| it.leader_epoch.get())
@@ -96,8 +98,9 @@ pub(super) fn finish(
     }
     let (first_epoch, changes) =
         epochs::raise_topic(topic, 0).map_err(|error| restore_error(&error))?;
-    // Invariant X3: producers whose batches are in the backup may still be running. Record where the restored data ends, so that the
-    // leader does not check their new batches against the restored ones. It could otherwise mistake new batches for duplicates.
+    // Invariant X3: producers whose batches are in the backup may still be running. Record where
+    // the restored data ends, so that the leader does not check their new batches against the
+    // restored ones. It could otherwise mistake new batches for duplicates.
     let phase = Phase::Promoted(Promotion {
         at_ms: now_ms,
         forced: false,

@@ -35,8 +35,9 @@ fn a_newly_registered_broker_starts_fenced() {
     assert!(world.image.brokers().is_active(broker(1)));
 }
 
-/// In KAFKA-18106 and KAFKA-18635, a broker that restarted within its session kept leading in the same epoch, possibly with a shorter log.
-/// Registering a new process must therefore take the broker out of its ISRs and end its leaderships, even after a clean shutdown.
+/// In KAFKA-18106 and KAFKA-18635, a broker that restarted within its session kept leading in the
+/// same epoch, possibly with a shorter log. Registering a new process must therefore take the
+/// broker out of its ISRs and end its leaderships, even after a clean shutdown.
 #[test]
 fn a_restarted_broker_loses_its_leaderships_and_isr_memberships() {
     for is_clean in [false, true] {
@@ -185,12 +186,14 @@ fn a_clean_restart_of_a_single_node_is_a_clean_election() {
     );
     assert!(after.elr.is_empty());
     assert_eq!(after.recovery_state, RecoveryState::Recovered);
-    // KAFKA-18106: a restarted leader needs a new leader epoch, because its log may be shorter than before the restart.
+    // KAFKA-18106: a restarted leader needs a new leader epoch, because its log may be shorter than
+    // before the restart.
     assert!(after.leader_epoch > before.leader_epoch);
 }
 
-/// After an unclean restart, a single node leads again, but its partitions are marked as recovering. The node registers with the broker
-/// epoch of an older clean shutdown, which does not prove that its most recent shutdown was clean.
+/// After an unclean restart, a single node leads again, but its partitions are marked as
+/// recovering. The node registers with the broker epoch of an older clean shutdown, which does not
+/// prove that its most recent shutdown was clean.
 #[test]
 fn an_unclean_restart_of_a_single_node_is_an_unclean_election() {
     let mut world = TestCluster::with_brokers(settings(), 1);
@@ -248,7 +251,8 @@ fn fencing_moves_leaderships_and_fills_the_elr_below_min_isr() {
     assert_eq!(all_gone.leader, None);
     assert_eq!(all_gone.elr, broker_ids(&[3, 2]));
     assert_eq!(all_gone.last_known_elr, broker_ids(&[2]));
-    // Broker 1 cannot lead, because brokers 2 and 3 may have committed records without it. Broker 3 can lead, because it is in the ELR.
+    // Broker 1 cannot lead, because brokers 2 and 3 may have committed records without it. Broker 3
+    // can lead, because it is in the ELR.
     world.change_broker(1, BrokerState::Unfenced);
     assert_eq!(world.partition("t", 0).leader, None);
     world.change_broker(3, BrokerState::Unfenced);

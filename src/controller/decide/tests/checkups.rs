@@ -1,4 +1,5 @@
-//! Tests how the controller handles slow and unresponsive brokers, and how it adds replicas to internal topics.
+//! Tests how the controller handles slow and unresponsive brokers, and how it adds replicas to
+//! internal topics.
 
 use ottla_metadata::GROUP_TOPIC;
 use ottla_metadata::image::Ailment;
@@ -18,7 +19,8 @@ fn report_health(world: &mut TestCluster, id: i32, ailment: Option<Ailment>) {
     )));
 }
 
-/// Invariant N3: a slow broker is removed from an ISR only if at least two members, and at least `min.insync.replicas`, remain.
+/// Invariant N3: a slow broker is removed from an ISR only if at least two members, and at least
+/// `min.insync.replicas`, remain.
 #[test]
 fn a_slow_leader_is_replaced_but_leaves_the_isr_only_if_enough_members_remain() {
     for (replicas, minimum, isr) in [
@@ -47,7 +49,8 @@ fn at_most_a_minority_of_brokers_is_kept_out_of_isrs_while_slow() {
     assert_eq!(world.propose_isr(&[1, 2, 3]).unwrap().isr.len(), 3);
 }
 
-/// Regression: a leader whose links dropped packets for two seconds was replaced, and its acknowledged records were truncated.
+/// Regression: a leader whose links dropped packets for two seconds was replaced, and its
+/// acknowledged records were truncated.
 #[test]
 fn an_unresponsive_broker_stays_in_the_isr_if_it_leads_or_min_isr_needs_it() {
     for (replicas, minimum, leader, isr) in [
@@ -109,8 +112,9 @@ fn a_slow_broker_gets_replicas_by_reassignment_but_not_from_new_topics() {
     );
 }
 
-/// Invariant N2: if nodes have different retention settings, they all use the value that keeps the most data. A downgrade to feature
-/// level 13 is then unsafe, because each node would go back to its own value.
+/// Invariant N2: if nodes have different retention settings, they all use the value that keeps the
+/// most data. A downgrade to feature level 13 is then unsafe, because each node would go back to
+/// its own value.
 #[test]
 fn a_downgrade_is_unsafe_while_the_nodes_differ_in_retention() {
     let mut world = three_brokers_with_topic(&[1], "1");

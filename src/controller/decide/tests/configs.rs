@@ -365,8 +365,8 @@ fn changing_min_isr_updates_the_elr() {
     assert!(world.partition("t", 0).elr.is_empty());
 }
 
-/// With `min.insync.replicas` lowered to 1, a leader can commit records alone. The ELRs must be cleared before that, because their
-/// members are assumed to have all committed records.
+/// With `min.insync.replicas` lowered to 1, a leader can commit records alone. The ELRs must be
+/// cleared before that, because their members are assumed to have all committed records.
 #[test]
 fn a_lower_min_isr_takes_effect_only_after_the_elrs_are_cleared() {
     let mut world = TestCluster::with_brokers(settings(), 3);
@@ -510,7 +510,8 @@ fn turning_tiering_off_requires_delete_on_disable() {
     alter_topic_configs(&mut world, permitted).unwrap();
 }
 
-/// After a power failure, the setting made the controller elect the crashed replica, although a stopped one had more records.
+/// After a power failure, the setting made the controller elect the crashed replica, although a
+/// stopped one had more records.
 #[test]
 fn a_partition_cannot_become_durable_while_it_waits_for_an_election() {
     for (key, value, is_for_cluster, has_leader, is_accepted) in [

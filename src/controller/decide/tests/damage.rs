@@ -28,7 +28,8 @@ impl TestCluster {
         (leader, raw(&partition.isr), raw(&partition.elr))
     }
 
-    /// Sends an `AlterPartition` request in which the leader of "t" proposes `isr`, and returns the result.
+    /// Sends an `AlterPartition` request in which the leader of "t" proposes `isr`, and returns the
+    /// result.
     pub(super) fn propose_isr(
         &mut self,
         isr: &[i32],
@@ -145,8 +146,9 @@ fn a_damaged_sole_replica_leads_again_after_any_restart() {
     }
 }
 
-/// The partition is reassigned from brokers 1 and 2 to broker 1 alone, whose log is damaged. Broker 2 is down, but must stay a replica
-/// until the repair, because it may hold the only intact copy of the damaged records.
+/// The partition is reassigned from brokers 1 and 2 to broker 1 alone, whose log is damaged. Broker
+/// 2 is down, but must stay a replica until the repair, because it may hold the only intact copy of
+/// the damaged records.
 #[test]
 fn a_move_to_a_damaged_replica_waits_for_its_repair() {
     let mut world = three_brokers_with_topic(&[1, 2]);

@@ -1,4 +1,5 @@
-//! Tests the assignment of replicas to directories, and the handling of failed and missing directories.
+//! Tests the assignment of replicas to directories, and the handling of failed and missing
+//! directories.
 
 use ottla_metadata::RecoveryState;
 use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
@@ -14,7 +15,8 @@ fn broker_3_dirs() -> Vec<DirectoryId> {
     vec![directory_id(0x91), directory_id(0x92)]
 }
 
-/// A cluster with the topic "t" on the brokers `replicas`. Brokers 1 and 2 have one directory each, and broker 3 has two.
+/// A cluster with the topic "t" on the brokers `replicas`. Brokers 1 and 2 have one directory each,
+/// and broker 3 has two.
 fn world_with_two_dirs_on_broker_3(replicas: &[i32]) -> TestCluster {
     let mut world = TestCluster::with_brokers(settings(), 2);
     world.register_and_unfence(RegisterBroker {
@@ -24,7 +26,8 @@ fn world_with_two_dirs_on_broker_3(replicas: &[i32]) -> TestCluster {
     world.with_topic_on_brokers(replicas)
 }
 
-/// The registration of broker 3 after a restart. `proof` is its previous broker epoch, which shows that it shut down cleanly.
+/// The registration of broker 3 after a restart. `proof` is its previous broker epoch, which shows
+/// that it shut down cleanly.
 fn registration_after_restart(
     incarnation: u8,
     proof: Option<BrokerEpoch>,
@@ -131,7 +134,8 @@ fn an_invalid_directory_assignment_does_not_fail_the_valid_ones() {
     assert!(matches!(stale, Outcome::AssignReplicas(Err(_))));
 }
 
-/// Regression: a broker that could not open a log in a healthy directory stayed the partition's leader, but served no requests.
+/// Regression: a broker that could not open a log in a healthy directory stayed the partition's
+/// leader, but served no requests.
 #[test]
 fn a_lost_replica_cannot_lead_until_its_directory_is_reported_again() {
     let mut world = world_with_two_dirs_on_broker_3(&[3, 1]);
@@ -172,8 +176,9 @@ fn a_replica_in_an_unregistered_directory_leaves_the_isr() {
     );
 }
 
-/// If the metadata does not say which directory holds a replica, the replica may have been in the directory that failed. It must be
-/// marked as lost. Otherwise the broker could create an empty log in its place.
+/// If the metadata does not say which directory holds a replica, the replica may have been in the
+/// directory that failed. It must be marked as lost. Otherwise the broker could create an empty log
+/// in its place.
 #[test]
 fn a_disk_failure_marks_replicas_with_an_unknown_directory_as_lost() {
     for is_left in [true, false] {
@@ -188,10 +193,11 @@ fn a_disk_failure_marks_replicas_with_an_unknown_directory_as_lost() {
         let home = broker_3_dirs()[usize::from(is_left)];
         world.report_directory(3, home, "t").unwrap();
         world.change_broker(1, BrokerState::Fenced);
-        // Broker 3 cannot lead, because it is not in the ELR. A replica that leaves the ISR joins the ELR only if the ISR falls below
-        // its minimum size, which is one here.
+        // Broker 3 cannot lead, because it is not in the ELR. A replica that leaves the ISR joins
+        // the ELR only if the ISR falls below its minimum size, which is one here.
         assert_eq!(world.partition("t", 0).leader, None);
-        // If broker 3 has the only replica, it leads again once it reports that the replica is in the healthy directory.
+        // If broker 3 has the only replica, it leads again once it reports that the replica is in
+        // the healthy directory.
         let mut world = world_with_two_dirs_on_broker_3(&[3]);
         report_failed_directories(&mut world, &broker_3_dirs()[..1]);
         assert_eq!(world.partition("t", 0).leader, None);
@@ -216,8 +222,9 @@ fn registering_again_without_a_restart_does_not_revive_a_failed_directory() {
     assert_eq!(own.directories, broker_3_dirs()[1..]);
 }
 
-/// Regression: a node shut down cleanly and restarted without one of its data directories. Because of the clean shutdown, the controller
-/// assumed that the replica from the missing directory still had its records, and elected the empty replica that replaced it.
+/// Regression: a node shut down cleanly and restarted without one of its data directories. Because
+/// of the clean shutdown, the controller assumed that the replica from the missing directory still
+/// had its records, and elected the empty replica that replaced it.
 #[test]
 fn a_replica_in_a_missing_directory_is_not_elected_after_a_clean_restart() {
     let is_placed = |at: Option<usize>, dirs: &[DirectoryId]| {
@@ -232,8 +239,9 @@ fn a_replica_in_a_missing_directory_is_not_elected_after_a_clean_restart() {
         world.change_broker(3, BrokerState::Unfenced);
         world
     };
-    // `at` is the index of the replica's directory, if assigned, and `dirs` are the directories present after the restart. In these
-    // cases the replica's directory cannot be missing, so broker 3 is elected.
+    // `at` is the index of the replica's directory, if assigned, and `dirs` are the directories
+    // present after the restart. In these cases the replica's directory cannot be missing, so
+    // broker 3 is elected.
     for (at, dirs) in [
         (Some(1), &broker_3_dirs()[1..]),
         (Some(0), &broker_3_dirs()[..]),
@@ -244,8 +252,8 @@ fn a_replica_in_a_missing_directory_is_not_elected_after_a_clean_restart() {
         assert_eq!(partition.leader, Some(broker(3)));
         assert_eq!(partition.recovery_state, RecoveryState::Recovered);
     }
-    // No leader is elected if the replica was in the missing directory (`Some(0)`). The same holds if its directory was never reported
-    // (`None`), because it may have been the missing one.
+    // No leader is elected if the replica was in the missing directory (`Some(0)`). The same holds
+    // if its directory was never reported (`None`), because it may have been the missing one.
     for at in [Some(0), None] {
         let mut world = is_placed(at, &broker_3_dirs()[1..]);
         let partition = world.partition("t", 0).clone();
@@ -276,7 +284,8 @@ fn a_replica_in_a_missing_directory_is_not_elected_after_a_clean_restart() {
     }
 }
 
-/// A replica that is recreated after a disk failure lacks the records of the lost copy, so it must not be eligible to lead.
+/// A replica that is recreated after a disk failure lacks the records of the lost copy, so it must
+/// not be eligible to lead.
 #[test]
 fn a_recreated_replica_does_not_inherit_elr_membership() {
     let mut world = world_with_two_dirs_on_broker_3(&[1, 2, 3]);
@@ -299,7 +308,8 @@ fn a_recreated_replica_does_not_inherit_elr_membership() {
         ))
         .unwrap();
     assert!(world.partition("t", 0).elr.is_empty());
-    // Broker 3 also leaves the ELR if it recreates the replica in its other directory, without a restart.
+    // Broker 3 also leaves the ELR if it recreates the replica in its other directory, without a
+    // restart.
     let mut world = world_with_two_dirs_on_broker_3(&[1, 2, 3]);
     world.report_directory(3, broker_3_dirs()[0], "t").unwrap();
     world.change_broker(2, BrokerState::Fenced);
@@ -324,7 +334,8 @@ fn an_operator_can_not_elect_a_replica_whose_directory_is_offline() {
     }
 }
 
-/// Regression: if a move between directories completed while the broker was fenced, a partition's only replica was never elected again.
+/// Regression: if a move between directories completed while the broker was fenced, a partition's
+/// only replica was never elected again.
 #[test]
 fn a_replica_that_moves_to_another_directory_stays_in_the_elr() {
     let mut world = world_with_two_dirs_on_broker_3(&[3]);

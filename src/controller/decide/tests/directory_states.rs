@@ -79,7 +79,8 @@ fn full_disks_never_take_the_isr_below_its_minimum() {
     report_disk_state(&mut world, 1, Vacancy::Full);
     world.run(Command::Balance(None));
     assert_eq!(world.leader_isr_elr(), (3, vec![1, 3], vec![]));
-    // Only brokers with full disks remain. Broker 1 leads anyway, and broker 2 may join the ISR so that the high watermark can advance.
+    // Only brokers with full disks remain. Broker 1 leads anyway, and broker 2 may join the ISR so
+    // that the high watermark can advance.
     world.change_broker(3, BrokerState::Fenced);
     assert_eq!(world.leader_isr_elr(), (1, vec![1], vec![3]));
     world.propose_isr(&[1, 2]).unwrap();

@@ -1,4 +1,5 @@
-//! Tests that features which are in use block a downgrade of the feature level. There is one case for each variant of `Usage`.
+//! Tests that features which are in use block a downgrade of the feature level. There is one case
+//! for each variant of `Usage`.
 
 use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_metadata::TRANSACTION_TOPIC;
@@ -21,13 +22,14 @@ struct DowngradeCase {
     usage: Usage,
     /// The lowest feature level at which the cluster can keep using the feature.
     level: u16,
-    /// Whether an unsafe downgrade is allowed while the feature is in use, at the cost of the feature's state.
+    /// Whether an unsafe downgrade is allowed while the feature is in use, at the cost of the
+    /// feature's state.
     allows_unsafe_downgrade: bool,
     refusal: FeatureErrorKind,
 }
 
-/// One case for each feature whose use blocks a downgrade. The order matters: if several features block the same downgrade, the controller
-/// reports the one that comes first in this list.
+/// One case for each feature whose use blocks a downgrade. The order matters: if several features
+/// block the same downgrade, the controller reports the one that comes first in this list.
 fn downgrade_cases() -> Vec<DowngradeCase> {
     let obstacle = |usage, level, refusal| DowngradeCase {
         usage,
@@ -70,7 +72,8 @@ fn downgrade_cases() -> Vec<DowngradeCase> {
     ]
 }
 
-/// A cluster of three brokers at the highest feature level, which has the topic "t" and uses the features listed in `usages`.
+/// A cluster of three brokers at the highest feature level, which has the topic "t" and uses the
+/// features listed in `usages`.
 fn world_using_features(usages: &[Usage]) -> TestCluster {
     let mut world = TestCluster::with_brokers(settings(), 3).with_topic_on_brokers(&[1, 2]);
     world.grants_handovers = false;

@@ -1,4 +1,5 @@
-//! Tests of invariant C7: when the coordinators' topics wait for the disk, and when elections may rely on that.
+//! Tests of invariant C7: when the coordinators' topics wait for the disk, and when elections may
+//! rely on that.
 
 use ottla_metadata::{ConfigResource, GROUP_TOPIC, MetadataDelta, TRANSACTION_TOPIC, snapshot};
 use ottla_storage::{LeaderEpoch, Offset};

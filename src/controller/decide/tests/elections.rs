@@ -6,7 +6,8 @@ use ottla_storage::time::MonoMillis;
 use super::*;
 use crate::follow_ups::DelayedCommandTimers;
 
-/// A cluster of three brokers in which broker 2 leads "t", because the preferred replica 1 was temporarily fenced.
+/// A cluster of three brokers in which broker 2 leads "t", because the preferred replica 1 was
+/// temporarily fenced.
 fn world_with_non_preferred_leader(settings: Settings) -> TestCluster {
     let mut world = TestCluster::with_brokers(settings, 3).with_topic_on_brokers(&[1, 2, 3]);
     world.change_broker(1, BrokerState::Fenced);
@@ -48,7 +49,8 @@ fn request_elections(
     }
 }
 
-/// Requests an election for partition 0 of "t", and returns its result. The request names the partition twice, to test deduplication.
+/// Requests an election for partition 0 of "t", and returns its result. The request names the
+/// partition twice, to test deduplication.
 fn elect_leader_of_partition_0(
     world: &mut TestCluster,
     kind: ElectionKind,
@@ -153,7 +155,8 @@ fn preferred_leaders_are_elected_automatically_unless_disabled() {
     }
 }
 
-/// With the clock at `second` seconds, updates the timers from the image and runs the commands that are due. Returns the leader of "t".
+/// With the clock at `second` seconds, updates the timers from the image and runs the commands that
+/// are due. Returns the leader of "t".
 fn run_timers_and_get_leader(
     world: &mut TestCluster,
     timers: &mut DelayedCommandTimers,

@@ -60,8 +60,8 @@ fn set_a_group_config(world: &mut TestCluster) -> Result<(), AlterConfigsError> 
     }
 }
 
-/// Regression: the first controller set the highest feature level that it supported, so initial nodes with an older release could not
-/// read the first metadata entry.
+/// Regression: the first controller set the highest feature level that it supported, so initial
+/// nodes with an older release could not read the first metadata entry.
 #[test]
 fn a_new_cluster_starts_at_the_highest_level_common_to_its_initial_nodes() {
     let mut world = TestCluster::new(settings_with_initial_nodes(3));

@@ -1,12 +1,14 @@
-//! Tests invariant R14: in a planned change of a partition's leader (a handover), the controller waits for the old leader's consent.
+//! Tests invariant R14: in a planned change of a partition's leader (a handover), the controller
+//! waits for the old leader's consent.
 
 use ottla_metadata::image::Ailment;
 use ottla_metadata::snapshot;
 
 use super::*;
 
-/// A cluster of brokers 1 to 4, with the topic "t" on `replicas`. When the controller asks a leader to hand over its leadership, the test
-/// must consent on the leader's behalf. It does so by proposing an ISR without the leader, which is answered with `NewLeaderElected`.
+/// A cluster of brokers 1 to 4, with the topic "t" on `replicas`. When the controller asks a leader
+/// to hand over its leadership, the test must consent on the leader's behalf. It does so by
+/// proposing an ISR without the leader, which is answered with `NewLeaderElected`.
 fn world_with_manual_handovers(replicas: &[i32]) -> TestCluster {
     let mut world = TestCluster::with_brokers(settings(), 4).with_topic_on_brokers(replicas);
     world.grants_handovers = false;
@@ -114,8 +116,8 @@ fn a_leader_in_controlled_shutdown_can_shrink_its_isr_before_handing_over() {
     assert_eq!(world.leader_isr_elr().0, 3);
 }
 
-/// Regression: when the controller asked the leader to hand over, it also removed the slow broker 2 from the ISR. The reassignment needed
-/// broker 2 to be in sync, so it never completed.
+/// Regression: when the controller asked the leader to hand over, it also removed the slow broker 2
+/// from the ISR. The reassignment needed broker 2 to be in sync, so it never completed.
 #[test]
 fn a_slow_target_of_a_reassignment_stays_in_the_isr_during_a_handover() {
     let mut world = world_with_manual_handovers(&[1, 2]);

@@ -23,7 +23,8 @@ fn shutdown_heartbeat(world: &TestCluster, id: i32) -> Heartbeat {
     }
 }
 
-/// Processes a heartbeat as the driver does: renews the session, decides the command, and updates the sessions from the new image.
+/// Processes a heartbeat as the driver does: renews the session, decides the command, and updates
+/// the sessions from the new image.
 fn process_heartbeat(world: &mut TestCluster, heartbeat: Heartbeat) -> HeartbeatAnswer {
     let now = MonoMillis::ZERO;
     world.sessions.observe(now, &world.image);
@@ -148,8 +149,8 @@ fn a_broker_that_is_fenced_or_leads_nothing_may_shut_down_at_once() {
         process_heartbeat(&mut world, again),
         caught_up_answer(true, true)
     );
-    // Broker 1 is a leader, but asks to be fenced as well as shut down. That means it can no longer serve requests, so it need not wait
-    // for a leadership handover.
+    // Broker 1 is a leader, but asks to be fenced as well as shut down. That means it can no longer
+    // serve requests, so it need not wait for a leadership handover.
     let sick = Heartbeat {
         wants_fence: true,
         ..shutdown_heartbeat(&world, 1)
@@ -270,7 +271,8 @@ fn replicas_in_a_failed_directory_leave_the_isr() {
     assert!(own.directories.is_empty());
 }
 
-/// A controller can fail after it has unfenced a broker, but before it has elected the broker. The next heartbeat must hold the elections.
+/// A controller can fail after it has unfenced a broker, but before it has elected the broker. The
+/// next heartbeat must hold the elections.
 #[test]
 fn a_heartbeat_elects_an_unfenced_broker_for_leaderless_partitions() {
     let mut world = TestCluster::with_brokers(settings(), 1).with_topic_on_brokers(&[1]);

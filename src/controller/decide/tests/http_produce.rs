@@ -1,4 +1,5 @@
-//! Tests that an upgrade leaves `http.produce` off, and that a downgrade removes the key, which older releases do not know.
+//! Tests that an upgrade leaves `http.produce` off, and that a downgrade removes the key, which
+//! older releases do not know.
 
 use ottla_config::http_produce::KEY;
 

@@ -5,7 +5,8 @@ use ottla_metadata::{PartitionImage, RecoveryState};
 
 use super::*;
 
-/// A cluster of brokers 1 to 4. The topic "t" has replicas on brokers 1, 2 and 3, and broker 1 leads it.
+/// A cluster of brokers 1 to 4. The topic "t" has replicas on brokers 1, 2 and 3, and broker 1
+/// leads it.
 fn four_broker_world() -> TestCluster {
     TestCluster::with_brokers(settings(), 4).with_topic_on_brokers(&[1, 2, 3])
 }
@@ -77,7 +78,8 @@ fn assert_matches_image(altered: &AlteredPartition, partition: &PartitionImage) 
     assert_eq!(altered, &shown);
 }
 
-/// KAFKA-15021: an ISR change must keep the leader epoch, because a new epoch restarts all followers and fails pending produce requests.
+/// KAFKA-15021: an ISR change must keep the leader epoch, because a new epoch restarts all
+/// followers and fails pending produce requests.
 #[test]
 fn a_leader_shrinks_and_expands_its_isr_in_one_leader_epoch() {
     let mut world = four_broker_world();
@@ -102,8 +104,8 @@ fn a_leader_shrinks_and_expands_its_isr_in_one_leader_epoch() {
     );
 }
 
-/// KIP-966: replicas that leave the ISR join the ELR if the ISR falls below `min.insync.replicas`. The ELR is cleared once the ISR is
-/// large enough again.
+/// KIP-966: replicas that leave the ISR join the ELR if the ISR falls below `min.insync.replicas`.
+/// The ELR is cleared once the ISR is large enough again.
 #[test]
 fn the_elr_holds_former_members_until_the_isr_regains_its_minimum() {
     let mut world = four_broker_world();
@@ -172,7 +174,8 @@ fn an_unknown_topic_does_not_fail_the_other_topics() {
 fn an_invalid_isr_change_gets_the_error_of_the_first_failed_check() {
     use AlterPartitionError as Error;
     let mut world = four_broker_world();
-    // Raise the leader epoch and the partition epoch above zero, so that the cases can send stale epochs.
+    // Raise the leader epoch and the partition epoch above zero, so that the cases can send stale
+    // epochs.
     world.change_broker(1, BrokerState::Fenced);
     world.change_broker(1, BrokerState::Unfenced);
     let one = isr_change(&world, &[2, 3, 1]);
@@ -306,8 +309,8 @@ fn an_invalid_isr_change_gets_the_error_of_the_first_failed_check() {
     send_isr_change(&mut world, 2, good).unwrap();
 }
 
-/// KAFKA-14154: if a partition leader has newer metadata than the controller, its `AlterPartition` must fail with `NotController`.
-/// A fencing error would make the leader stop retrying.
+/// KAFKA-14154: if a partition leader has newer metadata than the controller, its `AlterPartition`
+/// must fail with `NotController`. A fencing error would make the leader stop retrying.
 #[test]
 fn a_leader_with_newer_epochs_than_the_controller_gets_not_controller() {
     let mut world = four_broker_world();
@@ -328,7 +331,8 @@ fn a_leader_with_newer_epochs_than_the_controller_gets_not_controller() {
     }
 }
 
-/// KIP-903: a follower that has restarted since its last fetch from the leader may have a shorter log, so it must not join the ISR.
+/// KIP-903: a follower that has restarted since its last fetch from the leader may have a shorter
+/// log, so it must not join the ISR.
 #[test]
 fn a_follower_with_a_stale_broker_epoch_cannot_join_the_isr() {
     let mut world = four_broker_world();
@@ -349,9 +353,10 @@ fn a_follower_with_a_stale_broker_epoch_cannot_join_the_isr() {
     send_isr_change(&mut world, 1, one).unwrap();
 }
 
-/// Regression (invariant R4): a leader's request to add a follower to the ISR was delayed. The leader retried, and the controller refused
-/// because the follower was fenced. The original request arrived after the follower was unfenced, and was accepted. The follower thus
-/// joined the ISR without the records that had been committed since the refusal.
+/// Regression (invariant R4): a leader's request to add a follower to the ISR was delayed. The
+/// leader retried, and the controller refused because the follower was fenced. The original request
+/// arrived after the follower was unfenced, and was accepted. The follower thus joined the ISR
+/// without the records that had been committed since the refusal.
 #[test]
 fn a_delayed_duplicate_of_a_rejected_isr_expansion_is_rejected_too() {
     let mut world = four_broker_world();
@@ -373,7 +378,8 @@ fn a_delayed_duplicate_of_a_rejected_isr_expansion_is_rejected_too() {
     assert_eq!(isr, broker_ids(&[1, 2, 3]));
 }
 
-/// KIP-841: the controller keeps fenced, stopping and unregistered brokers out of the ISR, even if the leader proposes them.
+/// KIP-841: the controller keeps fenced, stopping and unregistered brokers out of the ISR, even if
+/// the leader proposes them.
 #[test]
 fn only_active_brokers_can_join_the_isr() {
     for to in [
@@ -446,7 +452,8 @@ fn a_second_change_of_a_partition_in_one_request_is_rejected() {
     assert_eq!(world.partition("t", 0).isr, broker_ids(&[1, 2]));
 }
 
-/// This reassignment completes when the added replica joins the ISR, and its completion removes the current leader.
+/// This reassignment completes when the added replica joins the ISR, and its completion removes the
+/// current leader.
 #[test]
 fn an_isr_change_that_completes_a_reassignment_can_replace_the_leader() {
     let mut world = four_broker_world().at_feature_level(HANDOVERS_SINCE - 1);
@@ -492,8 +499,9 @@ fn replace_disk(world: &mut TestCluster, id: u8) -> DirectoryId {
     directory
 }
 
-/// Regression: a node restarted with an empty disk and caught up, but the metadata still placed its replica on the old disk. The replica
-/// appeared offline and could never lead, so the partition had no leader once the other replicas failed.
+/// Regression: a node restarted with an empty disk and caught up, but the metadata still placed its
+/// replica on the old disk. The replica appeared offline and could never lead, so the partition had
+/// no leader once the other replicas failed.
 #[test]
 fn a_replica_on_a_new_disk_can_lead_once_it_is_reported_and_in_sync() {
     let mut world = four_broker_world();
@@ -516,8 +524,8 @@ fn a_replica_on_a_new_disk_can_lead_once_it_is_reported_and_in_sync() {
     assert_eq!(world.partition("t", 0).leader, Some(broker(3)));
 }
 
-/// The partition's only replica has lost its disk, and with it all records. The partition stays offline, because electing the empty
-/// replica would hide the loss.
+/// The partition's only replica has lost its disk, and with it all records. The partition stays
+/// offline, because electing the empty replica would hide the loss.
 #[test]
 fn a_sole_replica_is_not_elected_after_its_disk_is_replaced() {
     let mut world = TestCluster::with_brokers(settings(), 2).with_topic_on_brokers(&[1]);
@@ -531,7 +539,8 @@ fn a_sole_replica_is_not_elected_after_its_disk_is_replaced() {
     );
 }
 
-/// A leader retries after a timeout, and the original request may arrive after the retry. Each change must be applied at most once.
+/// A leader retries after a timeout, and the original request may arrive after the retry. Each
+/// change must be applied at most once.
 #[test]
 fn a_repeated_isr_change_is_applied_only_once() {
     let mut world = four_broker_world();

@@ -26,7 +26,8 @@ fn wall_time(millis: i64) -> WallMillis {
 }
 
 impl TestCluster {
-    /// Runs a command, and checks that the resulting image survives a snapshot unchanged (invariant M1).
+    /// Runs a command, and checks that the resulting image survives a snapshot unchanged (invariant
+    /// M1).
     fn run_and_check_snapshot_round_trip(&mut self, command: Command) -> Outcome {
         let outcome = self.run(command);
         let loaded = snapshot::decode(&snapshot::encode(&self.image).unwrap());
@@ -96,14 +97,15 @@ fn a_deleted_topic_frees_its_name_and_is_restored_with_its_configs() {
         Err(KeptTopicError::NotKept)
     );
 
-    // A broker may see the deletion and the restore in one metadata update. The delta must then show the topic as both deleted and created,
-    // so that the broker stops using the name "t".
+    // A broker may see the deletion and the restore in one metadata update. The delta must then
+    // show the topic as both deleted and created, so that the broker stops using the name "t".
     let delta = MetadataDelta::between(&before, &world.image);
     assert!(delta.topics_deleted.contains_key(&id) && delta.topics_created.contains_key(&id));
 }
 
-/// Invariant R4: a deleted topic keeps the ISR that it had at its deletion. A member of that ISR that has restarted since then may have
-/// lost records, so restoring the topic must not simply make it the leader.
+/// Invariant R4: a deleted topic keeps the ISR that it had at its deletion. A member of that ISR
+/// that has restarted since then may have lost records, so restoring the topic must not simply make
+/// it the leader.
 #[test]
 fn restoring_a_topic_does_not_elect_a_broker_that_restarted_since_the_deletion() {
     for (restarted, leader, compared) in [
@@ -124,8 +126,8 @@ fn restoring_a_topic_does_not_elect_a_broker_that_restarted_since_the_deletion()
     }
 }
 
-/// A restored topic must get its previous leader. Records that were acknowledged with `acks=1` just before the deletion may exist only
-/// there.
+/// A restored topic must get its previous leader. Records that were acknowledged with `acks=1` just
+/// before the deletion may exist only there.
 #[test]
 fn a_restored_topic_gets_its_previous_leader() {
     let (mut world, id) = world_and_topic_id();
@@ -138,8 +140,9 @@ fn a_restored_topic_gets_its_previous_leader() {
     assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
 }
 
-/// Invariant C3: a topic can be deleted and restored under a new name, but an open transaction still refers to it by the name that it
-/// wrote to. A lookup by a former name must therefore find the topic.
+/// Invariant C3: a topic can be deleted and restored under a new name, but an open transaction
+/// still refers to it by the name that it wrote to. A lookup by a former name must therefore find
+/// the topic.
 #[test]
 fn a_soft_deleted_topic_is_found_by_each_of_its_former_names() {
     let (mut world, id) = world_and_topic_id();
@@ -195,11 +198,11 @@ fn the_purge_of_an_expired_deleted_topic_is_remembered_for_a_week() {
     assert!(world.image.deletions().is_empty());
 }
 
-/// Regression: every purge of a deleted topic was remembered for a week, which bloated the metadata of clusters with short-lived
-/// topics.
+/// Regression: every purge of a deleted topic was remembered for a week, which bloated the metadata
+/// of clusters with short-lived topics.
 ///
-/// The test purges "old", `_schemas`, and then 1000 more topics. The first two are thus no longer among the latest 1000 purges.
-/// "old" is forgotten, but `_schemas` is exempt from that limit.
+/// The test purges "old", `_schemas`, and then 1000 more topics. The first two are thus no longer
+/// among the latest 1000 purges. "old" is forgotten, but `_schemas` is exempt from that limit.
 #[test]
 fn only_the_latest_thousand_purges_are_remembered_while_all_brokers_are_running() {
     const MINUTE_MS: i64 = 60_000;
@@ -241,9 +244,9 @@ fn only_the_latest_thousand_purges_are_remembered_while_all_brokers_are_running(
     assert!(world.image.is_purged(oldest[1]));
 }
 
-/// Invariant C3: after a topic is deleted, the controller stores at most one transaction marker per producer for it: that of the first
-/// transaction to end. The producer's later transactions began after the deletion, so they can only have written to a new topic with the
-/// same name.
+/// Invariant C3: after a topic is deleted, the controller stores at most one transaction marker per
+/// producer for it: that of the first transaction to end. The producer's later transactions began
+/// after the deletion, so they can only have written to a new topic with the same name.
 #[test]
 fn a_soft_deleted_topic_keeps_only_the_first_pending_txn_marker_of_a_producer() {
     let (mut world, id) = world_and_topic_id();
@@ -396,7 +399,8 @@ fn a_standby_cluster_neither_alters_nor_enforces_mirrored_delete_protection() {
     }
 }
 
-/// Topics that were purged at the source filled the standby's disk, because all of its deletions were protected for a week.
+/// Topics that were purged at the source filled the standby's disk, because all of its deletions
+/// were protected for a week.
 #[test]
 fn a_standby_protects_what_it_removes_unless_the_source_has_deleted_it() {
     for (is_followed, retention, is_kept, is_protected) in [

@@ -57,7 +57,8 @@ pub(super) fn set_isr(world: &mut TestCluster, members: &[i32]) {
     world.run(Command::AlterPartition(command));
 }
 
-/// Returns four lists of partition 0 of topic "t": all replicas, the replicas being added, the replicas being removed, and the ISR.
+/// Returns four lists of partition 0 of topic "t": all replicas, the replicas being added, the
+/// replicas being removed, and the ISR.
 pub(super) fn replica_lists(world: &TestCluster) -> [Vec<i32>; 4] {
     let partition = world.partition("t", 0);
     [
@@ -105,8 +106,9 @@ fn a_reassignment_that_adds_no_replica_completes_at_once() {
     assert_eq!(replica_lists(&world), steady_state_replica_lists(&[1, 2]));
 }
 
-/// The minimum ISR size is capped at the replication factor, and replicas that are still being added do not count towards that factor.
-/// If they did, the minimum could rise before they have caught up, which would block writes.
+/// The minimum ISR size is capped at the replication factor, and replicas that are still being
+/// added do not count towards that factor. If they did, the minimum could rise before they have
+/// caught up, which would block writes.
 #[test]
 fn added_replicas_raise_min_isr_only_when_the_move_completes() {
     let mut world = world_with_replicas(&[1]);
@@ -136,8 +138,8 @@ fn cancelling_a_reassignment_restores_the_original_replicas() {
     );
     reassign_to(&mut world, &[3, 4]);
     set_isr(&mut world, &[1, 2, 3]);
-    // Change the target. Broker 3 stays in `adding`, because it is not an original replica. It is now in `removing` too, because it is
-    // not in the new target.
+    // Change the target. Broker 3 stays in `adding`, because it is not an original replica. It is
+    // now in `removing` too, because it is not in the new target.
     reassign_to(&mut world, &[4, 5]);
     let [replicas, adding, removing, _] = replica_lists(&world);
     assert_eq!(replicas, [4, 5, 3, 1, 2]);
@@ -159,8 +161,9 @@ fn cancelling_fails_if_the_original_replicas_lack_records() {
     assert_eq!(replica_lists(&world), before);
 }
 
-/// A partition moves from brokers 1 and 2 to brokers 3 and 4, and loses its leader, broker 1. If broker 3 was the only follower in
-/// sync, it may have the only copy of the last records, as broker 1 may have lost power. Cancelling would delete that copy.
+/// A partition moves from brokers 1 and 2 to brokers 3 and 4, and loses its leader, broker 1. If
+/// broker 3 was the only follower in sync, it may have the only copy of the last records, as broker
+/// 1 may have lost power. Cancelling would delete that copy.
 #[test]
 fn cancelling_a_leaderless_move_fails_if_an_added_replica_is_in_the_elr() {
     for (in_sync, is_allowed) in [([1, 3], false), ([1, 2], true)] {

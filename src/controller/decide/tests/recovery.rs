@@ -1,4 +1,5 @@
-//! Tests unclean recovery, from collecting the log reports to the election, and an operator's election of a specific replica.
+//! Tests unclean recovery, from collecting the log reports to the election, and an operator's
+//! election of a specific replica.
 
 use std::sync::Arc;
 
@@ -21,10 +22,12 @@ const ALLOW_UNCLEAN_ELECTION: (&str, &str) = ("unclean.leader.election.enable", 
 const IMMEDIATELY: Duration = Duration::ZERO;
 const MUCH_LATER: Duration = Duration::from_hours(1);
 
-/// A replica's report on its log: the broker id, the last leader epoch, the log end offset, and whether the log is undamaged.
+/// A replica's report on its log: the broker id, the last leader epoch, the log end offset, and
+/// whether the log is undamaged.
 type LogSummary = (i32, i32, i64, bool);
 
-/// A cluster with the topic "t" on brokers 1 to 3. The topic has `min.insync.replicas=2` and the configs in `more`.
+/// A cluster with the topic "t" on brokers 1 to 3. The topic has `min.insync.replicas=2` and the
+/// configs in `more`.
 fn world_with_min_isr_2(more: &[(&str, &str)]) -> TestCluster {
     let all = [&[("min.insync.replicas", "2")], more].concat();
     TestCluster::with_brokers(settings(), 3).with_configured_topic(&[1, 2, 3], &all)
@@ -43,7 +46,8 @@ fn quorum_recovery_parameters(logs: Vec<SurvivingLog>) -> QuorumRecovery {
     }
 }
 
-/// A cluster in which all three brokers have crashed and restarted. Broker 1 left the ISR first, so the last known ELR holds 2 and 3.
+/// A cluster in which all three brokers have crashed and restarted. Broker 1 left the ISR first, so
+/// the last known ELR holds 2 and 3.
 fn world_after_power_cut(more: &[(&str, &str)]) -> TestCluster {
     let mut world = world_with_min_isr_2(more);
     for id in 1..=3 {
@@ -75,7 +79,8 @@ impl TestCluster {
         }
     }
 
-    /// Starts an unclean recovery and gives it one report: `log`, marked as possibly lacking records at its end.
+    /// Starts an unclean recovery and gives it one report: `log`, marked as possibly lacking
+    /// records at its end.
     fn start_recovery_with_possibly_truncated_log(&self, log: LogSummary) -> Inquiry {
         let mut inquiry = Inquiry::default();
         self.request_log_reports(&mut inquiry);
@@ -91,14 +96,15 @@ impl TestCluster {
         inquiry
     }
 
-    /// Updates `inquiry`, the state of the unclean recoveries, from the current image. Returns the brokers that it asks for log reports.
+    /// Updates `inquiry`, the state of the unclean recoveries, from the current image. Returns the
+    /// brokers that it asks for log reports.
     fn request_log_reports(&self, inquiry: &mut Inquiry) -> Vec<BrokerId> {
         inquiry.follow(&self.settings, &Arc::new(self.image.clone()));
         inquiry.questions(0).into_keys().collect()
     }
 
-    /// Gives the replicas' log reports `logs` to the unclean recovery `inquiry`, and lets the time `waited` pass. If an election is due by
-    /// then, runs it and returns the new leader.
+    /// Gives the replicas' log reports `logs` to the unclean recovery `inquiry`, and lets the time
+    /// `waited` pass. If an election is due by then, runs it and returns the new leader.
     fn elect_leader_from_log_reports(
         &mut self,
         mut inquiry: Inquiry,
@@ -165,9 +171,11 @@ fn a_quorum_recovery_does_not_disable_compaction_of_the_schemas_topic() {
     }
 }
 
-/// Regression: the last leader restarted from an older disk snapshot and was elected, so the complete replicas truncated their logs.
+/// Regression: the last leader restarted from an older disk snapshot and was elected, so the
+/// complete replicas truncated their logs.
 ///
-/// Each case lists the logs as `(broker, last leader epoch, log end offset, is intact)`, followed by the broker that must be elected.
+/// Each case lists the logs as `(broker, last leader epoch, log end offset, is intact)`, followed
+/// by the broker that must be elected.
 #[test]
 fn the_replica_with_the_most_complete_log_wins_over_the_last_leader() {
     for (logs, leader) in [
@@ -189,8 +197,9 @@ fn the_replica_with_the_most_complete_log_wins_over_the_last_leader() {
     }
 }
 
-/// Broker 1 has the latest leader epoch, and the logs of brokers 2 and 3 end at offset 74. Broker 1 is elected if its epoch starts at 74.
-/// If the epoch starts at 71, broker 1 lacks their last three records, and broker 2 is elected.
+/// Broker 1 has the latest leader epoch, and the logs of brokers 2 and 3 end at offset 74. Broker 1
+/// is elected if its epoch starts at 74. If the epoch starts at 71, broker 1 lacks their last three
+/// records, and broker 2 is elected.
 #[test]
 fn a_log_with_a_later_epoch_wins_only_if_it_extends_the_logs_of_the_last_isr() {
     for (start, leader) in [(71, 2), (74, 1)] {
@@ -216,8 +225,9 @@ fn a_log_with_a_later_epoch_wins_only_if_it_extends_the_logs_of_the_last_isr() {
     }
 }
 
-/// Broker 1 has a longer log and a later leader epoch than broker 2. However, it lacks the record that broker 2 has from leader epoch 1.
-/// Broker 2 is in the last known ELR, so its log is trusted, and broker 2 is elected.
+/// Broker 1 has a longer log and a later leader epoch than broker 2. However, it lacks the record
+/// that broker 2 has from leader epoch 1. Broker 2 is in the last known ELR, so its log is trusted,
+/// and broker 2 is elected.
 #[test]
 fn a_replica_missing_an_epoch_of_the_last_isr_is_not_elected_despite_a_later_epoch() {
     let mut world = world_after_power_cut(&[]);
@@ -247,9 +257,10 @@ fn a_replica_missing_an_epoch_of_the_last_isr_is_not_elected_despite_a_later_epo
     );
 }
 
-/// Broker 3 restarts from an old disk snapshot. Its log has epoch 1 from offset 65 on, while broker 2's log stays in epoch 0. The
-/// higher epoch normally wins the election. Broker 2 wins only if it can show that epoch 1 was abandoned: its log must be intact, and
-/// its high watermark must be above 65.
+/// Broker 3 restarts from an old disk snapshot. Its log has epoch 1 from offset 65 on, while broker
+/// 2's log stays in epoch 0. The higher epoch normally wins the election. Broker 2 wins only if it
+/// can show that epoch 1 was abandoned: its log must be intact, and its high watermark must be
+/// above 65.
 #[test]
 fn a_replica_that_diverges_below_the_high_watermark_of_an_intact_log_is_not_elected() {
     for (committed, is_intact, leader) in [(76, true, 2), (65, true, 3), (76, false, 3)] {
@@ -309,7 +320,8 @@ fn unclean_recovery_waits_for_the_last_known_elr_and_all_active_replicas() {
     );
 }
 
-/// Regression: two machines returned from a power failure with all records, but the partition waited for the third, which was dead.
+/// Regression: two machines returned from a power failure with all records, but the partition
+/// waited for the third, which was dead.
 #[test]
 fn with_flush_on_ack_one_intact_isr_member_suffices_for_an_election() {
     let with_dead_machine = |more| {
@@ -353,8 +365,9 @@ fn with_flush_on_ack_one_intact_isr_member_suffices_for_an_election() {
     assert!(!world.is_leader_uncleanly_elected());
 }
 
-/// Regression: the last replica in the ISR had lost its final record, which was damaged and therefore truncated. That replica was elected
-/// leader, although a former ISR member still had the record.
+/// Regression: the last replica in the ISR had lost its final record, which was damaged and
+/// therefore truncated. That replica was elected leader, although a former ISR member still had the
+/// record.
 #[test]
 fn with_flush_on_ack_a_possibly_truncated_log_waits_for_the_other_replicas() {
     let last_member_is_back = |settings| {
@@ -388,8 +401,9 @@ fn with_flush_on_ack_a_possibly_truncated_log_waits_for_the_other_replicas() {
     }
 }
 
-/// Broker 2 was in the last ISR, but may have lost its final records. Broker 1 has a longer log with a later leader epoch, but the records
-/// of that epoch were never committed. Broker 2 must be elected.
+/// Broker 2 was in the last ISR, but may have lost its final records. Broker 1 has a longer log
+/// with a later leader epoch, but the records of that epoch were never committed. Broker 2 must be
+/// elected.
 #[test]
 fn a_possibly_truncated_isr_member_is_preferred_to_a_replica_with_an_uncommitted_epoch() {
     let mut world = world_after_power_cut(&[]);
@@ -408,7 +422,8 @@ fn a_possibly_truncated_isr_member_is_preferred_to_a_replica_with_an_uncommitted
     );
 }
 
-/// Broker 2 restarts from an older copy of its data directory. Its log is intact, but may lack acknowledged records.
+/// Broker 2 restarts from an older copy of its data directory. Its log is intact, but may lack
+/// acknowledged records.
 #[test]
 fn a_report_from_an_older_copy_of_the_data_elects_no_leader() {
     let mut world = world_with_min_isr_2(&[FLUSH_ON_ACK]);
@@ -424,8 +439,9 @@ fn a_report_from_an_older_copy_of_the_data_elects_no_leader() {
     assert_eq!(world.run_unclean_recovery(&logs, MUCH_LATER), None);
 }
 
-/// A follower may repair damage by truncating its log and fetching the records again. Until it has caught up, its log is undamaged but
-/// lacks acknowledged records, so its report alone must not get it elected.
+/// A follower may repair damage by truncating its log and fetching the records again. Until it has
+/// caught up, its log is undamaged but lacks acknowledged records, so its report alone must not get
+/// it elected.
 #[test]
 fn no_leader_is_elected_if_only_a_repaired_replica_reports_its_log() {
     let mut world = world_with_min_isr_2(&[FLUSH_ON_ACK]);
@@ -592,8 +608,9 @@ fn an_operator_elects_a_replica_even_while_the_partition_has_a_leader() {
     assert!(world.is_leader_uncleanly_elected());
 }
 
-/// After a quorum recovery, a leader election must wait until broker 2 has reported its log. That log has records from a leader epoch
-/// that the recovered metadata do not know. Broker 3 was declared lost, so the election does not wait for it.
+/// After a quorum recovery, a leader election must wait until broker 2 has reported its log. That
+/// log has records from a leader epoch that the recovered metadata do not know. Broker 3 was
+/// declared lost, so the election does not wait for it.
 #[test]
 fn after_a_quorum_recovery_elections_wait_for_all_nodes_not_declared_lost() {
     for settings in [&[][..], &[FLUSH_ON_ACK], &[ALLOW_UNCLEAN_ELECTION]] {

@@ -51,7 +51,8 @@ fn the_first_administrator_is_created_once_and_removed_with_its_last_credential(
         alter_credentials(&mut world, both(1), true),
         [Ok(()), Ok(())]
     );
-    // A second attempt, as another node would make it, reports success but keeps the first credentials.
+    // A second attempt, as another node would make it, reports success but keeps the first
+    // credentials.
     assert_eq!(
         alter_credentials(&mut world, both(2), true),
         [Ok(()), Ok(())]
@@ -160,7 +161,8 @@ fn users_acls_and_quotas_survive_a_snapshot_and_block_a_safe_downgrade() {
     assert_eq!(refused, [Err(SecurityError::Level(lower))]);
 }
 
-/// Regression: a deleted first administrator was recreated with its initial password at the next start.
+/// Regression: a deleted first administrator was recreated with its initial password at the next
+/// start.
 #[test]
 fn deleted_initial_users_are_not_recreated() {
     let mut world = TestCluster::with_brokers(settings(), 1);
@@ -193,7 +195,8 @@ fn deleted_initial_users_are_not_recreated() {
     assert!(world.image.users().is_empty());
 }
 
-/// Regression: the first administrator was not created if any user existed, so securing a running cluster could lock its operator out.
+/// Regression: the first administrator was not created if any user existed, so securing a running
+/// cluster could lock its operator out.
 #[test]
 fn the_administrator_is_created_unless_its_name_is_taken_or_users_have_acls() {
     for (existing, has_acl, is_created) in [

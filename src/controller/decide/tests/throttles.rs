@@ -9,7 +9,8 @@ use crate::follow_ups::DelayedCommandTimers;
 
 const THROTTLE_RATE_KEY: &str = RATES[0];
 
-/// A command that sets the config `key`. The list of throttled leaders is set on the topic "t", and any other key is set on broker 1.
+/// A command that sets the config `key`. The list of throttled leaders is set on the topic "t", and
+/// any other key is set on broker 1.
 fn command_that_sets_config(key: &str, value: &str, is_for_move: bool) -> Command {
     let resource = if key == LEADERS {
         NamedResource::Topic("t".to_owned())
@@ -26,7 +27,8 @@ fn command_that_sets_config(key: &str, value: &str, is_for_move: bool) -> Comman
     })
 }
 
-/// Sets `key` to each space-separated value in `steps`, in order. A leading `+` marks the value as a temporary throttle for a replica move.
+/// Sets `key` to each space-separated value in `steps`, in order. A leading `+` marks the value as
+/// a temporary throttle for a replica move.
 fn set_config_values(world: &mut TestCluster, key: &str, steps: &str) {
     for step in steps.split(' ') {
         let command =

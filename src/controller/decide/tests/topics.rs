@@ -49,7 +49,8 @@ fn a_new_partition_is_led_by_its_first_active_replica() {
         (0, 0)
     );
     assert_eq!(world.partition("t", 1).leader, Some(broker(3)));
-    // Each broker has only one directory, so the controller need not wait for the broker to report where it has put the replica.
+    // Each broker has only one directory, so the controller need not wait for the broker to report
+    // where it has put the replica.
     assert_eq!(first.directories[0], registration(1).directories[0]);
 }
 
@@ -74,8 +75,9 @@ fn topic_defaults_depend_on_the_settings_and_the_broker_count() {
     assert_eq!((created.partitions, created.replication_factor), (4, 2));
 }
 
-/// The default replication factor depends on the number of the cluster's initial nodes, even if some have not registered yet.
-/// Otherwise the first node to start would create single-replica topics.
+/// The default replication factor depends on the number of the cluster's initial nodes, even if
+/// some have not registered yet. Otherwise the first node to start would create single-replica
+/// topics.
 #[test]
 fn the_default_replication_factor_counts_all_initial_nodes() {
     let three = || Settings {
@@ -449,8 +451,8 @@ fn create_partitions_validates_counts_and_assignments() {
             more("t", i32::MAX, None),
             Err(CreatePartitionsError::TooMany { max: 131_071 }),
         ),
-        // 131,072 is the smallest partition count that is refused. If such a topic were deleted, restoring it would take more metadata
-        // records than one operation may write.
+        // 131,072 is the smallest partition count that is refused. If such a topic were deleted,
+        // restoring it would take more metadata records than one operation may write.
         (
             more("t", 131_072, None),
             Err(CreatePartitionsError::TooMany { max: 131_071 }),
@@ -497,7 +499,8 @@ fn create_partitions_validates_counts_and_assignments() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Replicas are distinct, a fenced broker never leads, and a partition uses all racks before it reuses one.
+    /// Replicas are distinct, a fenced broker never leads, and a partition uses all racks before it
+    /// reuses one.
     #[test]
     fn placement_spreads_replicas_over_racks_and_leaders_over_unfenced_brokers(
         racks in prop::collection::vec((0_u8..3, prop::bool::weighted(0.2)), 1..9),

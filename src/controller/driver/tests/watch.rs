@@ -1,4 +1,5 @@
-//! Tests how the driver detects dead brokers: session timeouts, probes, and conflicting registrations.
+//! Tests how the driver detects dead brokers: session timeouts, probes, and conflicting
+//! registrations.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -102,7 +103,8 @@ fn a_broker_that_refuses_probes_is_fenced_when_its_connection_closes() {
             .store(true, Ordering::Relaxed);
         world.controller.suspect(broker(2), epoch);
         world.wait_until_fenced(2).await;
-        // The broker is alive after all. Its heartbeat unfences it, and it is not probed again for a while.
+        // The broker is alive after all. Its heartbeat unfences it, and it is not probed again for
+        // a while.
         let answer = world.send_heartbeat(epoch).await;
         assert!(!answer.is_fenced);
         world.prober.probe_count.store(0, Ordering::Relaxed);
@@ -114,7 +116,8 @@ fn a_broker_that_refuses_probes_is_fenced_when_its_connection_closes() {
     });
 }
 
-/// Regression: while two clients sent commands back to back, the driver never got to probe a possibly dead broker.
+/// Regression: while two clients sent commands back to back, the driver never got to probe a
+/// possibly dead broker.
 #[test]
 fn a_dead_broker_is_fenced_under_continuous_load() {
     run_with_driver(|world| async move {
@@ -136,7 +139,8 @@ fn a_dead_broker_is_fenced_under_continuous_load() {
             }
             false
         };
-        // Stagger the clients, so that each client sends its command while the other client's command is being committed.
+        // Stagger the clients, so that each client sends its command while the other client's
+        // command is being committed.
         let later = async {
             tokio::task::yield_now().await;
             client("b").await
@@ -146,8 +150,9 @@ fn a_dead_broker_is_fenced_under_continuous_load() {
     });
 }
 
-/// Regression: after each failed proposal, the driver reset the session timers of all brokers, even of silent ones. Resetting the
-/// timers also probes the brokers, so the test detects a reset by counting the probes.
+/// Regression: after each failed proposal, the driver reset the session timers of all brokers, even
+/// of silent ones. Resetting the timers also probes the brokers, so the test detects a reset by
+/// counting the probes.
 #[test]
 fn reactivation_in_the_same_term_keeps_the_sessions() {
     run_with_driver(|world| async move {
@@ -164,7 +169,8 @@ fn reactivation_in_the_same_term_keeps_the_sessions() {
     });
 }
 
-/// Probes use the inter-broker listener, because a client address such as `localhost` would lead the controller to its own host.
+/// Probes use the inter-broker listener, because a client address such as `localhost` would lead
+/// the controller to its own host.
 #[test]
 fn probes_use_the_inter_broker_listener() {
     run_with_driver(|world| async move {
@@ -185,8 +191,8 @@ fn probes_use_the_inter_broker_listener() {
     });
 }
 
-/// Regression: a broker that was exiting could still accept the controller's test connection (a probe). The controller then considered
-/// the broker alive until its session expired.
+/// Regression: a broker that was exiting could still accept the controller's test connection (a
+/// probe). The controller then considered the broker alive until its session expired.
 #[test]
 fn a_suspected_broker_is_probed_again_if_no_heartbeat_arrives() {
     run_with_driver(|world| async move {
@@ -228,7 +234,8 @@ fn a_new_controller_probes_all_brokers_except_itself() {
     });
 }
 
-/// Regression: if a broker died right after a new controller's first probe, the failure went unnoticed until the session expired.
+/// Regression: if a broker died right after a new controller's first probe, the failure went
+/// unnoticed until the session expired.
 #[test]
 fn a_new_controller_probes_until_it_gets_a_heartbeat() {
     run_with_driver(|world| async move {
@@ -267,8 +274,8 @@ fn a_process_on_another_disk_cannot_replace_a_live_broker() {
     });
 }
 
-/// The controller need not probe the broker's old process. The new process holds the lock on the same data directory, which proves
-/// that the old one has exited.
+/// The controller need not probe the broker's old process. The new process holds the lock on the
+/// same data directory, which proves that the old one has exited.
 #[test]
 fn a_broker_that_restarts_with_the_same_disk_is_registered_at_once() {
     run_with_driver(|world| async move {
@@ -366,8 +373,9 @@ fn assert_handover_to_preferred_leader_starts(settings: Settings) {
     });
 }
 
-/// Under load, a heartbeat may wait in the queue for longer than the session timeout. The timeout must restart when the heartbeat is
-/// dequeued. Otherwise the controller would fence healthy brokers, which adds even more load.
+/// Under load, a heartbeat may wait in the queue for longer than the session timeout. The timeout
+/// must restart when the heartbeat is dequeued. Otherwise the controller would fence healthy
+/// brokers, which adds even more load.
 #[test]
 fn a_queued_heartbeat_renews_the_session_when_it_is_dequeued() {
     let session = Duration::from_millis(300);
@@ -453,8 +461,9 @@ fn broker_fencings_are_counted_by_reason() {
     });
 }
 
-/// Regression: fencing a broker with many partitions takes several steps. A second broker was fenced between two of those steps, and the
-/// resulting elections made the first broker a leader again.
+/// Regression: fencing a broker with many partitions takes several steps. A second broker was
+/// fenced between two of those steps, and the resulting elections made the first broker a leader
+/// again.
 #[test]
 fn one_broker_is_fenced_completely_before_the_fencing_of_the_next_begins() {
     run_with_driver(|world| async move {
@@ -476,7 +485,8 @@ fn one_broker_is_fenced_completely_before_the_fencing_of_the_next_begins() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         world.controller.suspect(broker(3), epochs[1]);
-        // Delay the second step of fencing broker 2, so that the probe of broker 3 finishes during that step.
+        // Delay the second step of fencing broker 2, so that the probe of broker 3 finishes during
+        // that step.
         world.fake.delay_next.set(SHORT_DELAY);
         world.wait_until_fenced(2).await;
         world.wait_until_fenced(3).await;
@@ -490,7 +500,8 @@ fn one_broker_is_fenced_completely_before_the_fencing_of_the_next_begins() {
     });
 }
 
-/// Regression: a broker was fenced because its heartbeat had waited at a busy controller for a whole session.
+/// Regression: a broker was fenced because its heartbeat had waited at a busy controller for a
+/// whole session.
 #[test]
 fn a_broker_is_not_fenced_when_the_controller_answers_its_heartbeat_late() {
     let session_timeout = SHORT_DELAY * 10;
@@ -501,7 +512,8 @@ fn a_broker_is_not_fenced_when_the_controller_answers_its_heartbeat_late() {
     run_with_driver_settings(short, |world| async move {
         let epoch = world.register_and_unfence(2).await;
         world.fake.delay_next.set(session_timeout + SHORT_DELAY);
-        // Submit the slow command and the heartbeat together, so that the heartbeat's response also waits for the delayed commit.
+        // Submit the slow command and the heartbeat together, so that the heartbeat's response also
+        // waits for the delayed commit.
         let slow = world.controller.allocate_producer_ids(broker(2), epoch);
         let (slow, _) = tokio::join!(slow, world.send_heartbeat(epoch));
         slow.unwrap().unwrap();
@@ -510,8 +522,8 @@ fn a_broker_is_not_fenced_when_the_controller_answers_its_heartbeat_late() {
     });
 }
 
-/// Balancing scans all partitions, so it must not repeat needlessly. Each run that changes nothing calls `Quorum::barrier` once, so the
-/// test counts those calls.
+/// Balancing scans all partitions, so it must not repeat needlessly. Each run that changes nothing
+/// calls `Quorum::barrier` once, so the test counts those calls.
 #[test]
 fn balancing_is_not_repeated_while_the_metadata_is_unchanged() {
     let eager = Settings {
@@ -524,8 +536,8 @@ fn balancing_is_not_repeated_while_the_metadata_is_unchanged() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         tokio::time::sleep(SHORT_DELAY).await;
-        // Allow one `barrier` call for becoming the controller, and three for balancing: before broker 2 registers, after it registers, and
-        // after it is unfenced.
+        // Allow one `barrier` call for becoming the controller, and three for balancing: before
+        // broker 2 registers, after it registers, and after it is unfenced.
         assert!(world.fake.barriers.get() <= 4);
     });
 }

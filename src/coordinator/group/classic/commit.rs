@@ -8,7 +8,8 @@ use crate::group::offsets::Expiry;
 use crate::group::request::Identity;
 
 impl ClassicGroup {
-    /// Checks that the client `by` may commit offsets. An accepted commit refreshes the member's session, as a heartbeat does.
+    /// Checks that the client `by` may commit offsets. An accepted commit refreshes the member's
+    /// session, as a heartbeat does.
     ///
     /// # Errors
     /// - The errors of `check_generation`.
@@ -24,14 +25,16 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Checks that `by`, the client that commits offsets, is a member of the current generation. If the group is empty, any client that
-    /// sends a negative generation passes. A transactional offset commit needs only this check (KIP-447).
+    /// Checks that `by`, the client that commits offsets, is a member of the current generation. If
+    /// the group is empty, any client that sends a negative generation passes. A transactional
+    /// offset commit needs only this check (KIP-447).
     ///
     /// # Errors
     /// `UnknownMemberId`, `FencedInstanceId`, `IllegalGeneration`.
     pub fn check_generation(&self, by: &Identity) -> Result<(), GroupError> {
         if self.is_empty() && by.generation < 0 {
-            // Allow the commit of an admin tool, or of a consumer with a manual assignment. The group has no members to disturb.
+            // Allow the commit of an admin tool, or of a consumer with a manual assignment. The
+            // group has no members to disturb.
             return Ok(());
         }
         if by.is_anonymous() {
@@ -54,10 +57,12 @@ impl ClassicGroup {
         is_empty.then_some(()).ok_or(GroupError::NonEmptyGroup)
     }
 
-    /// Checks that the group allows deleting offsets. The caller must still protect the offsets of subscribed topics.
+    /// Checks that the group allows deleting offsets. The caller must still protect the offsets of
+    /// subscribed topics.
     ///
     /// # Errors
-    /// `NonEmptyGroup` if the members are not consumers, because their subscriptions are then unknown.
+    /// `NonEmptyGroup` if the members are not consumers, because their subscriptions are then
+    /// unknown.
     pub fn check_delete_offsets(&self) -> Result<(), GroupError> {
         if self.is_empty() || self.is_of_consumers() {
             return Ok(());
@@ -72,13 +77,15 @@ impl ClassicGroup {
         }
         match self.state {
             State::Empty => Expiry::SinceEmpty(self.state_since),
-            // Consumers' offsets expire in a stable group but not during a rebalance, when a joining member may subscribe to any topic.
+            // Consumers' offsets expire in a stable group but not during a rebalance, when a
+            // joining member may subscribe to any topic.
             State::Stable if self.is_of_consumers() => Expiry::SinceCommit,
             State::Stable | State::Preparing(_) | State::Completing => Expiry::Never,
         }
     }
 
-    /// Whether the members are consumers. Only then can the coordinator decode their subscriptions, or upgrade the group (KIP-848).
+    /// Whether the members are consumers. Only then can the coordinator decode their subscriptions,
+    /// or upgrade the group (KIP-848).
     pub fn is_of_consumers(&self) -> bool {
         &*self.protocol_type == CONSUMER
     }

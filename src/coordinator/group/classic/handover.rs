@@ -13,8 +13,9 @@ use crate::group::error::GroupError;
 use crate::group::names::{GroupId, MemberId};
 
 impl ClassicGroup {
-    /// Returns the members, so that the caller can upgrade this group to a consumer group.
-    /// Waiting `JoinGroup` and `SyncGroup` requests fail with `RebalanceInProgress`, so that their clients join the new group.
+    /// Returns the members, so that the caller can upgrade this group to a consumer group. Waiting
+    /// `JoinGroup` and `SyncGroup` requests fail with `RebalanceInProgress`, so that their clients
+    /// join the new group.
     pub fn into_members(mut self, fx: &mut Effects) -> Vec<ClassicMember> {
         self.refuse_static_rejoins(fx);
         let members = self.members.iter();
@@ -26,8 +27,9 @@ impl ClassicGroup {
             .collect()
     }
 
-    /// Checks that the members' records will fit in one batch after an upgrade to a consumer group. The records can grow, because a
-    /// consumer group stores every protocol that a member offers, and a classic group stores only the chosen protocol.
+    /// Checks that the members' records will fit in one batch after an upgrade to a consumer group.
+    /// The records can grow, because a consumer group stores every protocol that a member offers,
+    /// and a classic group stores only the chosen protocol.
     pub(in crate::group) fn check_upgrade_size(&self, cx: &Cx<'_>) -> Result<(), GroupError> {
         if self.members.memory_bytes() > cx.settings.event_bytes_max {
             return Err(GroupError::TooLarge);
@@ -40,11 +42,12 @@ impl ClassicGroup {
         self.protocol.as_ref()
     }
 
-    /// Creates the classic group that replaces a consumer group, and writes its record. The new group is `Stable`, or `Empty` if it has no
-    /// members. `assign` maps a member's id and subscription to the member's assignment.
+    /// Creates the classic group that replaces a consumer group, and writes its record. The new
+    /// group is `Stable`, or `Empty` if it has no members. `assign` maps a member's id and
+    /// subscription to the member's assignment.
     ///
-    /// If the group has members, the caller must then [start](Self::start) it. If `members` omits any member of the consumer group, the
-    /// caller must also call [rebalance](Self::rebalance).
+    /// If the group has members, the caller must then [start](Self::start) it. If `members` omits
+    /// any member of the consumer group, the caller must also call [rebalance](Self::rebalance).
     pub fn of_members(
         cx: &Cx<'_>,
         id: GroupId,

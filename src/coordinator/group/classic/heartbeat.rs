@@ -1,4 +1,5 @@
-//! Handles `Heartbeat`, which keeps a member's session alive and tells the member when it must rejoin.
+//! Handles `Heartbeat`, which keeps a member's session alive and tells the member when it must
+//! rejoin.
 
 use super::ClassicGroup;
 use super::state::State;
@@ -13,7 +14,8 @@ impl ClassicGroup {
         fx.answer(ask, Response::Heartbeat(outcome));
     }
 
-    /// Checks the member's identity and generation, and restarts its session timeout if they are valid.
+    /// Checks the member's identity and generation, and restarts its session timeout if they are
+    /// valid.
     fn handle_heartbeat(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
         self.members
             .check_identity(&by.member, by.instance.as_ref())?;

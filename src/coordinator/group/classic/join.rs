@@ -1,6 +1,8 @@
-//! Handles `JoinGroup`: admits members to the next generation, and starts a rebalance when one is needed.
+//! Handles `JoinGroup`: admits members to the next generation, and starts a rebalance when one is
+//! needed.
 //!
-//! A member that joins without an id gets the id in `Join::new_member`, which the broker's handler has generated.
+//! A member that joins without an id gets the id in `Join::new_member`, which the broker's handler
+//! has generated.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,15 +17,18 @@ use crate::group::request::{AskId, Join, Joined, JoinedMember, Response};
 
 /// How long a new member may wait for its first `JoinGroup` response, as in Kafka.
 ///
-/// A client that disconnects before it learns its member id joins again as another member. This timeout removes the abandoned member.
+/// A client that disconnects before it learns its member id joins again as another member. This
+/// timeout removes the abandoned member.
 const NEW_MEMBER_JOIN_TIMEOUT: Duration = Duration::from_mins(5);
 
-/// The maximum number of pending members: clients that were given a member id but have not yet sent a `JoinGroup` request with it.
-/// The limit is needed because an unused id stays in memory for a session timeout.
+/// The maximum number of pending members: clients that were given a member id but have not yet sent
+/// a `JoinGroup` request with it. The limit is needed because an unused id stays in memory for a
+/// session timeout.
 const PENDING_MEMBERS_MAX: usize = 10_000;
 
 impl ClassicGroup {
-    /// Handles a `JoinGroup` request. The response may be delayed, usually until the next generation starts.
+    /// Handles a `JoinGroup` request. The response may be delayed, usually until the next
+    /// generation starts.
     pub fn join(&mut self, cx: &Cx<'_>, ask: AskId, join: &Join, fx: &mut Effects) {
         let outcome = if let Err(error) = self.check_size_limits(cx, join) {
             self.handle_join_over_size_limit(cx, join, &error, fx);
@@ -40,11 +45,13 @@ impl ClassicGroup {
         }
     }
 
-    /// Checks that after this join the group is still within `group.max.size`, and that the record that stores the group still fits in a
-    /// batch.
+    /// Checks that after this join the group is still within `group.max.size`, and that the record
+    /// that stores the group still fits in a batch.
     ///
-    /// - In `PreparingRebalance`, only the first `group.max.size` members to join are accepted, so an oversized group shrinks.
-    /// - In other states, `group.max.size` refuses only new members. Unlike in Kafka, a restarted static member does not count as new.
+    /// - In `PreparingRebalance`, only the first `group.max.size` members to join are accepted, so
+    ///   an oversized group shrinks.
+    /// - In other states, `group.max.size` refuses only new members. Unlike in Kafka, a restarted
+    ///   static member does not count as new.
     pub(super) fn check_size_limits(&self, cx: &Cx<'_>, join: &Join) -> Result<(), GroupError> {
         let own = match &join.instance {
             Some(instance) if join.member.is_empty() => self.members.id_of_instance(instance),
@@ -77,9 +84,11 @@ impl ClassicGroup {
             .ok_or(GroupError::GroupMaxSizeReached)
     }
 
-    /// Logs that a join was refused for exceeding a size limit, and decides whether to remove the member:
+    /// Logs that a join was refused for exceeding a size limit, and decides whether to remove the
+    /// member:
     ///
-    /// - An existing member is removed only if the group is preparing a rebalance, because only a rebalance can reassign its partitions.
+    /// - An existing member is removed only if the group is preparing a rebalance, because only a
+    ///   rebalance can reassign its partitions.
     /// - A pending member, which has an id but has never joined, is always removed.
     fn handle_join_over_size_limit(
         &mut self,
@@ -101,8 +110,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether the joining member has the group's protocol type, and offers a protocol that all members support. An empty group only
-    /// requires a protocol type and at least one protocol.
+    /// Whether the joining member has the group's protocol type, and offers a protocol that all
+    /// members support. An empty group only requires a protocol type and at least one protocol.
     pub(super) fn is_protocol_compatible(&self, join: &Join) -> bool {
         if self.is_empty() {
             return !join.protocol_type.is_empty() && !join.protocols.is_empty();
@@ -130,10 +139,12 @@ impl ClassicGroup {
             return self.add_member(cx, ask, &id, join, fx);
         }
         if self.members.pending_count() >= PENDING_MEMBERS_MAX {
-            // Clients retry after this error, and there is room again as soon as pending members have joined.
+            // Clients retry after this error, and there is room again as soon as pending members
+            // have joined.
             return Err(GroupError::NotAvailable);
         }
-        // The client must join again with its new id (KIP-394). Otherwise a retry after a lost response would add a second member.
+        // The client must join again with its new id (KIP-394). Otherwise a retry after a lost
+        // response would add a second member.
         let end = cx.now.saturating_add(join.session_timeout);
         self.timers.set(Timer::Session(id.clone()), end);
         self.members.add_pending_member_id(id);
@@ -157,9 +168,11 @@ impl ClassicGroup {
         let is_as_before = member.details.protocols == join.protocols;
         let is_leader = self.members.is_leader(&join.member);
         let needs_no_generation = match self.state {
-            // If its protocols are unchanged, assume that the member missed the response to its previous join, and send that again.
+            // If its protocols are unchanged, assume that the member missed the response to its
+            // previous join, and send that again.
             State::Completing => is_as_before,
-            // A join from the leader starts a rebalance, because the leader rejoins when it wants to compute a new assignment.
+            // A join from the leader starts a rebalance, because the leader rejoins when it wants
+            // to compute a new assignment.
             State::Stable => is_as_before && !is_leader,
             State::Empty | State::Preparing(_) => false,
         };
@@ -202,8 +215,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Holds the member's `JoinGroup` request until the next generation starts. An earlier waiting request of the member is refused,
-    /// because the client has evidently abandoned that request.
+    /// Holds the member's `JoinGroup` request until the next generation starts. An earlier waiting
+    /// request of the member is refused, because the client has evidently abandoned that request.
     pub(super) fn defer_join_response(&mut self, id: &MemberId, ask: AskId, fx: &mut Effects) {
         if let Some(before) = self.members.set_waiting_join(id, ask) {
             fx.answer(before, Response::Join(Err(GroupError::RebalanceInProgress)));
@@ -237,7 +250,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes a member and refuses its waiting requests. `id` may also be a member id that was issued but has not yet joined.
+    /// Removes a member and refuses its waiting requests. `id` may also be a member id that was
+    /// issued but has not yet joined.
     pub(super) fn remove_member(&mut self, id: &MemberId, fx: &mut Effects) {
         self.timers.cancel(&Timer::Session(id.clone()));
         if let Some(member) = self.members.remove(id) {

@@ -6,7 +6,8 @@ use crate::group::error::GroupError;
 use crate::group::request::{AskId, Leave, Leaving, Response};
 
 impl ClassicGroup {
-    /// Removes the named members, and answers with one result for each. The whole request causes at most one rebalance.
+    /// Removes the named members, and answers with one result for each. The whole request causes at
+    /// most one rebalance.
     pub fn leave(&mut self, cx: &Cx<'_>, ask: AskId, leave: &Leave, fx: &mut Effects) {
         let members = leave.members.iter();
         let answers: Vec<_> = members
@@ -30,7 +31,8 @@ impl ClassicGroup {
     ) -> Result<RemovedMemberKind, GroupError> {
         let instance = leaving.instance.as_ref();
         let id = if leaving.member.is_empty() {
-            // Look the member up by its instance id, because an operator who removes a static member may not know the member id.
+            // Look the member up by its instance id, because an operator who removes a static
+            // member may not know the member id.
             let id = instance.and_then(|instance| self.members.id_of_instance(instance));
             id.cloned().ok_or(GroupError::UnknownMemberId)?
         } else if self.members.is_pending(&leaving.member) {

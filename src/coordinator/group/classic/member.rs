@@ -8,7 +8,8 @@ use crate::group::names::{InstanceId, MemberId};
 use crate::group::record::ClassicMemberValue;
 use crate::group::request::{AskId, Client, Join, Protocol};
 
-/// A classic member's identity, settings and assignment. A conversion to or from a consumer group passes the members in this form.
+/// A classic member's identity, settings and assignment. A conversion to or from a consumer group
+/// passes the members in this form.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassicMember {
     /// The member id.
@@ -41,7 +42,8 @@ impl ClassicMember {
         }
     }
 
-    /// Rebuilds a member from the log. The member supports only `protocol`, because the log does not store the member's other protocols.
+    /// Rebuilds a member from the log. The member supports only `protocol`, because the log does
+    /// not store the member's other protocols.
     pub(super) fn from_record(value: ClassicMemberValue, protocol: std::sync::Arc<str>) -> Self {
         Self {
             member: value.member,
@@ -63,7 +65,8 @@ impl ClassicMember {
         self.identity_bytes() + protocols + self.assignment.len()
     }
 
-    /// Estimates the member's size in the group's record, without its assignment. Assumes that the member's largest protocol is chosen.
+    /// Estimates the member's size in the group's record, without its assignment. Assumes that the
+    /// member's largest protocol is chosen.
     pub(super) fn record_bytes_without_assignment(&self) -> usize {
         self.identity_bytes() + Protocol::size_of_largest(&self.protocols)
     }
@@ -98,8 +101,9 @@ impl ClassicMember {
 #[derive(Clone, Debug)]
 pub(super) struct Member {
     pub(super) details: ClassicMember,
-    /// Whether the member has not yet been part of a generation. Unlike other members, it can time out while it waits for its
-    /// `JoinGroup` response, because its client may have reconnected and joined under another member id.
+    /// Whether the member has not yet been part of a generation. Unlike other members, it can time
+    /// out while it waits for its `JoinGroup` response, because its client may have reconnected and
+    /// joined under another member id.
     pub(super) is_new: bool,
     /// The `JoinGroup` request that waits for the next generation.
     pub(super) joining: Option<AskId>,
@@ -117,8 +121,9 @@ impl Member {
         }
     }
 
-    /// Whether the member is removed when its session times out. An established member is exempt while it waits for a `JoinGroup` or
-    /// `SyncGroup` response, because it cannot send heartbeats then. A new member is never exempt.
+    /// Whether the member is removed when its session times out. An established member is exempt
+    /// while it waits for a `JoinGroup` or `SyncGroup` response, because it cannot send heartbeats
+    /// then. A new member is never exempt.
     pub(super) fn can_expire(&self) -> bool {
         self.is_new || (self.joining.is_none() && self.syncing.is_none())
     }

@@ -1,8 +1,10 @@
-//! The members of a classic group and its leader. Also tracks *pending* members, which have received a member id but not yet joined.
+//! The members of a classic group and its leader. Also tracks *pending* members, which have
+//! received a member id but not yet joined.
 //!
 //! - An instance id belongs to one member, and only that member may use it.
 //! - A group with members always has a leader, which is one of the members.
-//! - `joining`, the byte totals, `votes` and `statics` are derived from the members. Only this file updates them.
+//! - `joining`, the byte totals, `votes` and `statics` are derived from the members. Only this file
+//!   updates them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,8 +35,8 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// Adds a member, and removes its id from `pending`. The first member becomes the leader. Returns `false` and changes nothing if the
-    /// member id or the instance id is already in use.
+    /// Adds a member, and removes its id from `pending`. The first member becomes the leader.
+    /// Returns `false` and changes nothing if the member id or the instance id is already in use.
     pub(super) fn insert(&mut self, member: Member) -> bool {
         let id = member.details.member.clone();
         let instance = member.details.instance.clone();
@@ -57,7 +59,8 @@ impl Members {
         true
     }
 
-    /// Removes `id` from the group, and returns the member. Returns `None` if `id` is unknown, or was issued but has not yet joined.
+    /// Removes `id` from the group, and returns the member. Returns `None` if `id` is unknown, or
+    /// was issued but has not yet joined.
     pub(super) fn remove(&mut self, id: &MemberId) -> Option<Member> {
         self.pending.remove(id);
         self.unsynced.remove(id);
@@ -75,8 +78,9 @@ impl Members {
         Some(member)
     }
 
-    /// Replaces the static member `old` with `new`, the same instance after a restart, and returns the old member. The new member inherits
-    /// the old member's assignment and, if applicable, its role as leader.
+    /// Replaces the static member `old` with `new`, the same instance after a restart, and returns
+    /// the old member. The new member inherits the old member's assignment and, if applicable, its
+    /// role as leader.
     pub(super) fn replace_static_member(
         &mut self,
         old: &MemberId,
@@ -113,7 +117,8 @@ impl Members {
         member.details = known;
     }
 
-    /// Stores the member's waiting `JoinGroup` request. Returns the member's previous waiting `JoinGroup` request, if any.
+    /// Stores the member's waiting `JoinGroup` request. Returns the member's previous waiting
+    /// `JoinGroup` request, if any.
     pub(super) fn set_waiting_join(&mut self, id: &MemberId, ask: AskId) -> Option<AskId> {
         let member = self.by_id.get_mut(id)?;
         let before = member.joining.replace(ask);
@@ -128,7 +133,8 @@ impl Members {
         Some(ask)
     }
 
-    /// Stores the member's waiting `SyncGroup` request. Returns the member's previous waiting `SyncGroup` request, if any.
+    /// Stores the member's waiting `SyncGroup` request. Returns the member's previous waiting
+    /// `SyncGroup` request, if any.
     pub(super) fn set_waiting_sync(&mut self, id: &MemberId, ask: AskId) -> Option<AskId> {
         self.by_id.get_mut(id)?.syncing.replace(ask)
     }
@@ -141,7 +147,8 @@ impl Members {
             .collect()
     }
 
-    /// Called when a generation starts. Clears each member's `is_new` flag, and expects a `SyncGroup` request from each member.
+    /// Called when a generation starts. Clears each member's `is_new` flag, and expects a
+    /// `SyncGroup` request from each member.
     pub(super) fn reset_for_new_generation(&mut self) {
         for member in self.by_id.values_mut() {
             member.is_new = false;
@@ -171,7 +178,8 @@ impl Members {
         }
     }
 
-    /// Ensures that the leader is a member that has rejoined, preferring the current leader. Returns `false` if no member has rejoined.
+    /// Ensures that the leader is a member that has rejoined, preferring the current leader.
+    /// Returns `false` if no member has rejoined.
     pub(super) fn elect_leader(&mut self) -> bool {
         let has_joined = |member: &Member| member.joining.is_some();
         if self.leader().is_some_and(has_joined) {
@@ -199,7 +207,8 @@ impl Members {
         }
     }
 
-    /// Checks that a request with these ids comes from a current member. The instance id is checked first (KIP-345).
+    /// Checks that a request with these ids comes from a current member. The instance id is checked
+    /// first (KIP-345).
     ///
     /// # Errors
     /// `UnknownMemberId`, or `FencedInstanceId` if the instance id is another member's.
@@ -287,8 +296,8 @@ impl Members {
         self.joining
     }
 
-    /// Whether every member has rejoined and none is pending. A pending member has been given a member id, but has not yet joined with
-    /// it (KIP-394).
+    /// Whether every member has rejoined and none is pending. A pending member has been given a
+    /// member id, but has not yet joined with it (KIP-394).
     pub(super) fn have_all_joined(&self) -> bool {
         self.joining == self.len() && self.pending.is_empty()
     }

@@ -10,12 +10,14 @@ use crate::group::error::GroupError;
 use crate::group::names::MemberId;
 use crate::group::request::Response;
 
-/// The minimum extension of the join phase. If only static members remain and none has rejoined, the phase is extended by the rebalance
-/// timeout. Clients can set that timeout to zero, which would cause an endless loop without this minimum.
+/// The minimum extension of the join phase. If only static members remain and none has rejoined,
+/// the phase is extended by the rebalance timeout. Clients can set that timeout to zero, which
+/// would cause an endless loop without this minimum.
 const JOIN_PHASE_EXTENSION_MIN: Duration = Duration::from_secs(1);
 
 impl ClassicGroup {
-    /// Handles all timers that are due. Afterwards the next deadline, if there is one, is in the future.
+    /// Handles all timers that are due. Afterwards the next deadline, if there is one, is in the
+    /// future.
     pub fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         while let Some(timer) = self.timers.pop_due(cx.now) {
             match timer {
@@ -52,7 +54,8 @@ impl ClassicGroup {
         self.complete_join_if_all_joined(cx, fx);
     }
 
-    /// Starts a rebalance after a membership change. If the group is already preparing one, checks instead whether all members have joined.
+    /// Starts a rebalance after a membership change. If the group is already preparing one, checks
+    /// instead whether all members have joined.
     pub(super) fn on_membership_change(
         &mut self,
         cx: &Cx<'_>,
@@ -76,8 +79,8 @@ impl ClassicGroup {
         self.try_complete_join_phase(cx, fx);
     }
 
-    /// Starts the next generation early if all members have rejoined. Does nothing during the initial rebalance delay, because more
-    /// members may still arrive.
+    /// Starts the next generation early if all members have rejoined. Does nothing during the
+    /// initial rebalance delay, because more members may still arrive.
     pub(super) fn complete_join_if_all_joined(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let is_rebalance = self.state == State::Preparing(JoinPhase::Again);
         if is_rebalance && self.members.have_all_joined() {
@@ -105,8 +108,9 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes the dynamic members that have not rejoined, and starts the next generation. Static members stay, so that their partitions
-    /// do not move while they restart. If members remain but none has rejoined, the group keeps waiting instead.
+    /// Removes the dynamic members that have not rejoined, and starts the next generation. Static
+    /// members stay, so that their partitions do not move while they restart. If members remain but
+    /// none has rejoined, the group keeps waiting instead.
     fn try_complete_join_phase(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.timers.cancel(&Timer::Join);
         let is_late =
@@ -162,7 +166,8 @@ impl ClassicGroup {
 
     /// Refuses the waiting `SyncGroup` requests, and restarts their members' session timeouts.
     ///
-    /// This deliberately does not clear the members' assignments: cooperative members keep consuming their partitions during a rebalance.
+    /// This deliberately does not clear the members' assignments: cooperative members keep
+    /// consuming their partitions during a rebalance.
     fn refuse_waiting_syncs(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         debug_assert_eq!(self.state, State::Completing);
         for (id, ask) in self.members.take_waiting_syncs() {
@@ -171,7 +176,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Removes the members that have not sent `SyncGroup` in time, and rebalances. Their partitions would otherwise stay unconsumed.
+    /// Removes the members that have not sent `SyncGroup` in time, and rebalances. Their partitions
+    /// would otherwise stay unconsumed.
     fn handle_sync_timeout(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let late = self.members.ids_without_sync_request().clone();
         if late.is_empty() {
@@ -197,7 +203,8 @@ impl ClassicGroup {
     }
 }
 
-/// Increments a generation id, wrapping around to 1. Generations must stay positive, because clients send -1 to mean "no generation".
+/// Increments a generation id, wrapping around to 1. Generations must stay positive, because
+/// clients send -1 to mean "no generation".
 fn next_generation(generation: i32) -> i32 {
     match generation.checked_add(1) {
         Some(next) if next > 0 => next,

@@ -1,7 +1,9 @@
-//! Handles static members that rejoin after a restart (KIP-345). Such a member no longer knows its member id, and that old id is fenced.
+//! Handles static members that rejoin after a restart (KIP-345). Such a member no longer knows its
+//! member id, and that old id is fenced.
 //!
-//! When a static member rejoins a stable group, the coordinator rewrites the record of the whole group. That is expensive if many members
-//! restart together. After each rewrite, a large group therefore delays further rejoins briefly, and then stores them in one record.
+//! When a static member rejoins a stable group, the coordinator rewrites the record of the whole
+//! group. That is expensive if many members restart together. After each rewrite, a large group
+//! therefore delays further rejoins briefly, and then stores them in one record.
 
 use std::collections::BTreeMap;
 
@@ -17,19 +19,21 @@ use crate::group::names::{InstanceId, MemberId};
 use crate::group::pace;
 use crate::group::request::{AskId, Join, Joined, Response};
 
-/// After a group's record is rewritten, further rejoins of static members are delayed according to the work that the rewrite took. This
-/// many bytes of member data count as one unit of work, because writing them costs about as much as assigning one partition.
+/// After a group's record is rewritten, further rejoins of static members are delayed according to
+/// the work that the rewrite took. This many bytes of member data count as one unit of work,
+/// because writing them costs about as much as assigning one partition.
 const MEMBER_BYTES_PER_WORK_UNIT: usize = 200;
 
-/// The waiting `JoinGroup` requests of restarted static members. A stable group holds them until `pause_end`, so that it rewrites the
-/// group's record once for all of them.
+/// The waiting `JoinGroup` requests of restarted static members. A stable group holds them until
+/// `pause_end`, so that it rewrites the group's record once for all of them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DelayedStaticRejoins {
     waiting: BTreeMap<InstanceId, (AskId, Join)>,
     pause_end: MonoMillis,
 }
 
-/// A static member that has rejoined after a restart, and still waits for its `JoinGroup` response. `old` is its previous member id.
+/// A static member that has rejoined after a restart, and still waits for its `JoinGroup` response.
+/// `old` is its previous member id.
 struct RejoinedStaticMember {
     ask: AskId,
     join: Join,
@@ -37,7 +41,8 @@ struct RejoinedStaticMember {
 }
 
 impl ClassicGroup {
-    /// Handles the `JoinGroup` of a static member that has restarted: the request has no member id, but the group knows its instance id.
+    /// Handles the `JoinGroup` of a static member that has restarted: the request has no member id,
+    /// but the group knows its instance id.
     pub(super) fn handle_static_member_rejoin(
         &mut self,
         cx: &Cx<'_>,
@@ -61,8 +66,9 @@ impl ClassicGroup {
         }
     }
 
-    /// Handles the waiting `JoinGroup` requests of restarted static members. No rebalance is needed if the group is stable and its chosen
-    /// protocol stays the same. Otherwise the accepted members take part in a rebalance.
+    /// Handles the waiting `JoinGroup` requests of restarted static members. No rebalance is needed
+    /// if the group is stable and its chosen protocol stays the same. Otherwise the accepted
+    /// members take part in a rebalance.
     pub(super) fn process_static_rejoins(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         self.timers.cancel(&Timer::StaticRejoins);
         let led_before = self.members.leader_id().cloned();
@@ -100,7 +106,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Refuses the delayed joins of restarted static members, because the generation is ending. The clients must join again.
+    /// Refuses the delayed joins of restarted static members, because the generation is ending. The
+    /// clients must join again.
     pub(super) fn refuse_static_rejoins(&mut self, fx: &mut Effects) {
         self.timers.cancel(&Timer::StaticRejoins);
         for (ask, _) in std::mem::take(&mut self.static_rejoins.waiting).into_values() {
@@ -116,7 +123,8 @@ impl ClassicGroup {
         join: &Join,
         fx: &mut Effects,
     ) -> Result<MemberId, GroupError> {
-        // Validate the request again, because other static members may have rejoined while it was delayed.
+        // Validate the request again, because other static members may have rejoined while it was
+        // delayed.
         self.check_size_limits(cx, join)?;
         if !self.is_protocol_compatible(join) {
             return Err(GroupError::InconsistentGroupProtocol);
@@ -144,8 +152,9 @@ impl ClassicGroup {
             self.members.is_leader(&join.new_member) && join.knows_skipped_assignment;
         let mut answer = self.join_response(&join.new_member, skip_assignment);
         answer.skip_assignment = skip_assignment;
-        // If the client does not support `skip_assignment`, name the leader by the member id that it had before this rejoin. Otherwise a
-        // returning leader would see its own new id there, and compute an assignment that no member fetches.
+        // If the client does not support `skip_assignment`, name the leader by the member id that
+        // it had before this rejoin. Otherwise a returning leader would see its own new id there,
+        // and compute an assignment that no member fetches.
         if !join.knows_skipped_assignment
             && let Some(leader) = led_before
         {

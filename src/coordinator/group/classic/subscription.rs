@@ -13,8 +13,8 @@ use super::ClassicGroup;
 pub enum Subscribed {
     /// The group subscribes to exactly these topics.
     To(BTreeSet<String>),
-    /// The topics are unknown, so the group must be assumed to subscribe to every topic. Either a member's subscription cannot be decoded,
-    /// or no protocol has been chosen yet.
+    /// The topics are unknown, so the group must be assumed to subscribe to every topic. Either a
+    /// member's subscription cannot be decoded, or no protocol has been chosen yet.
     ToAny,
 }
 
@@ -29,7 +29,8 @@ impl Subscribed {
 }
 
 impl ClassicGroup {
-    /// The topics that the group subscribes to. Members that are not consumers subscribe to nothing.
+    /// The topics that the group subscribes to. Members that are not consumers subscribe to
+    /// nothing.
     pub fn subscribed(&self) -> Subscribed {
         if !self.is_of_consumers() || self.members.is_empty() {
             return Subscribed::To(BTreeSet::new());
@@ -44,7 +45,8 @@ impl ClassicGroup {
             let mut previous = Vec::new();
             for subscription in &said {
                 let own = decode_subscribed_topics(subscription)?;
-                // Skip a topic list that equals the previous member's list, which is the common case.
+                // Skip a topic list that equals the previous member's list, which is the common
+                // case.
                 if own != previous {
                     all.extend(own.iter().map(ToString::to_string));
                     previous = own;
@@ -56,7 +58,8 @@ impl ClassicGroup {
     }
 }
 
-/// Decodes the topics of a subscription. This works for any version, because all versions start with the fields of version 0.
+/// Decodes the topics of a subscription. This works for any version, because all versions start
+/// with the fields of version 0.
 fn decode_subscribed_topics(subscription: &[u8]) -> Option<Vec<Cow<'_, str>>> {
     let mut reader = Reader::new(subscription);
     reader.i16().ok().filter(|version| *version >= 0)?;

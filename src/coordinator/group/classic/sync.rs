@@ -1,4 +1,5 @@
-//! Handles `SyncGroup`, with which the leader sends the generation's assignment and each member receives its part.
+//! Handles `SyncGroup`, with which the leader sends the generation's assignment and each member
+//! receives its part.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use crate::group::names::MemberId;
 use crate::group::request::{AskId, Response, Sync, Synced};
 
 impl ClassicGroup {
-    /// Handles a `SyncGroup` request. A valid request waits for the leader's assignment, unless the group already has the assignment.
+    /// Handles a `SyncGroup` request. A valid request waits for the leader's assignment, unless the
+    /// group already has the assignment.
     pub fn sync(&mut self, cx: &Cx<'_>, ask: AskId, sync: &Sync, fx: &mut Effects) {
         if let Err(error) = self.check_sync(cx, sync) {
             return fx.answer(ask, Response::Sync(Err(error)));
@@ -50,8 +52,9 @@ impl ClassicGroup {
         {
             return Err(GroupError::InconsistentGroupProtocol);
         }
-        // Only the leader's assignments are stored, so only the leader's request has a size limit. The members' current assignments do
-        // not count towards the limit, because the request replaces them.
+        // Only the leader's assignments are stored, so only the leader's request has a size limit.
+        // The members' current assignments do not count towards the limit, because the request
+        // replaces them.
         let settles = self.state == State::Completing && self.members.is_leader(&by.member);
         if settles
             && self.members.record_bytes_without_assignment() + sync.bytes()
@@ -66,8 +69,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Stores the leader's assignment and answers the waiting members. A member that the leader has omitted gets an empty assignment,
-    /// and entries for unknown members are ignored.
+    /// Stores the leader's assignment and answers the waiting members. A member that the leader has
+    /// omitted gets an empty assignment, and entries for unknown members are ignored.
     fn complete_sync_phase(
         &mut self,
         cx: &Cx<'_>,
@@ -84,7 +87,8 @@ impl ClassicGroup {
         self.write_group_record(fx);
         for (id, ask) in self.members.take_waiting_syncs() {
             fx.answer(ask, Response::Sync(self.sync_response(&id)));
-            // Restart the session timer. It may have fired, and been ignored, while the member was waiting.
+            // Restart the session timer. It may have fired, and been ignored, while the member was
+            // waiting.
             self.refresh_session(cx, &id);
         }
     }

@@ -1,4 +1,5 @@
-//! The fixture for testing a classic group with a simulated clock. The submodules test individual rules and random request sequences.
+//! The fixture for testing a classic group with a simulated clock. The submodules test individual
+//! rules and random request sequences.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -63,7 +64,8 @@ impl GroupFixture {
         fixture
     }
 
-    /// Creates a stable group in generation 1. The first member is the leader, and each member's assignment is its own id.
+    /// Creates a stable group in generation 1. The first member is the leader, and each member's
+    /// assignment is its own id.
     fn stable_group(members: &[&str]) -> Self {
         Self::stable_group_from_joins(members.iter().map(|name| join_request(name)).collect())
     }
@@ -249,7 +251,8 @@ fn protocol(name: &str, metadata: &'static [u8]) -> Protocol {
     }
 }
 
-/// The first `JoinGroup` request of a dynamic member, without the `MemberIdRequired` round trip of KIP-394. Its member id will be `name`.
+/// The first `JoinGroup` request of a dynamic member, without the `MemberIdRequired` round trip of
+/// KIP-394. Its member id will be `name`.
 fn join_request(name: &str) -> Join {
     Join {
         group: "g".into(),

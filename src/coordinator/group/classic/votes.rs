@@ -1,7 +1,9 @@
 //! Chooses a group's protocol by a vote of its members.
 //!
-//! - A protocol is a candidate if every member supports it. A member that lists a protocol twice counts once.
-//! - A joining member must support one of the candidates, so a group with members always has a candidate.
+//! - A protocol is a candidate if every member supports it. A member that lists a protocol twice
+//!   counts once.
+//! - A joining member must support one of the candidates, so a group with members always has a
+//!   candidate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,8 +37,9 @@ impl Votes {
         self.supporters.count_of(name) == members
     }
 
-    /// Returns the protocol with the most votes. Each member votes for the first protocol in its list that all members support. A tie goes
-    /// to the name that sorts first, so that every coordinator makes the same choice.
+    /// Returns the protocol with the most votes. Each member votes for the first protocol in its
+    /// list that all members support. A tie goes to the name that sorts first, so that every
+    /// coordinator makes the same choice.
     pub(super) fn winning_protocol<'a>(
         &self,
         members: usize,

@@ -1,6 +1,7 @@
 //! The server-side assignors, which compute a consumer group's target assignment.
 //!
-//! - Each partition of a subscribed topic goes to exactly one of the topic's subscribers. No other partition is assigned (invariant C1).
+//! - Each partition of a subscribed topic goes to exactly one of the topic's subscribers. No other
+//!   partition is assigned (invariant C1).
 //! - The result is deterministic: the same input always gives the same assignment.
 
 mod mixed;
@@ -58,7 +59,8 @@ impl AssignorInput<'_> {
             .all(|pair| pair[0].topics == pair[1].topics)
     }
 
-    /// Returns the partitions that each member may keep from its previous target assignment. Also returns all other partitions, sorted.
+    /// Returns the partitions that each member may keep from its previous target assignment. Also
+    /// returns all other partitions, sorted.
     fn split_retained_partitions(&self) -> (Assignment, Vec<(TopicId, PartitionIndex)>) {
         let counts = self.partition_counts.iter();
         let mut are_free: BTreeMap<TopicId, Vec<bool>> = counts
@@ -74,7 +76,8 @@ impl AssignorInput<'_> {
                 else {
                     continue;
                 };
-                // If the stored target assignments wrongly give a partition to two members, the first member keeps the partition.
+                // If the stored target assignments wrongly give a partition to two members, the
+                // first member keeps the partition.
                 let own = old.iter().filter(|index| {
                     are_free
                         .get_mut(index.position())
@@ -96,14 +99,16 @@ impl AssignorInput<'_> {
     }
 }
 
-/// Members that subscribe to the same topics. `positions` holds their indexes in the input of `group_by_subscription`.
+/// Members that subscribe to the same topics. `positions` holds their indexes in the input of
+/// `group_by_subscription`.
 struct MembersWithSameTopics<'a> {
     topics: &'a BTreeSet<TopicId>,
     positions: Vec<usize>,
 }
 
-/// Groups together the members that subscribe to the same set of topics. The result is in no particular order. Sets are compared by
-/// pointer, so members whose sets are equal but separately allocated are not grouped together.
+/// Groups together the members that subscribe to the same set of topics. The result is in no
+/// particular order. Sets are compared by pointer, so members whose sets are equal but separately
+/// allocated are not grouped together.
 fn group_by_subscription<'a>(
     members: impl Iterator<Item = &'a Subscriber<'a>>,
 ) -> Vec<MembersWithSameTopics<'a>> {

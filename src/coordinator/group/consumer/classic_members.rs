@@ -1,10 +1,12 @@
-//! Serves the members of a consumer group that use the classic protocol, while an application migrates between the protocols.
+//! Serves the members of a consumer group that use the classic protocol, while an application
+//! migrates between the protocols.
 //!
-//! - The coordinator moves a classic member towards its target assignment when the member sends `JoinGroup`. The subscription in that
-//!   request lists the partitions that the member still owns. The member epoch serves as the generation id. The member's requests
-//!   never wait for other members.
-//! - The member must rejoin when the group epoch has risen, when it has to confirm a revocation, or when the partitions that it waits
-//!   for are free. It is fenced if it does not rejoin in time.
+//! - The coordinator moves a classic member towards its target assignment when the member sends
+//!   `JoinGroup`. The subscription in that request lists the partitions that the member still owns.
+//!   The member epoch serves as the generation id. The member's requests never wait for other
+//!   members.
+//! - The member must rejoin when the group epoch has risen, when it has to confirm a revocation, or
+//!   when the partitions that it waits for are free. It is fenced if it does not rejoin in time.
 //! - The member never computes an assignment, so its `JoinGroup` response names no leader.
 
 use std::collections::BTreeSet;
@@ -56,8 +58,8 @@ impl ConsumerGroup {
         fx.answer(ask, Response::Heartbeat(heard));
     }
 
-    /// Answers a `LeaveGroup` request, which can remove members of either protocol. Each named member gets its own result. If a member
-    /// is named twice, both entries succeed.
+    /// Answers a `LeaveGroup` request, which can remove members of either protocol. Each named
+    /// member gets its own result. If a member is named twice, both entries succeed.
     pub fn classic_leave(&mut self, cx: &Cx<'_>, ask: AskId, leave: &Leave, fx: &mut Effects) {
         let mut gone = BTreeSet::new();
         let answers = leave.members.iter().map(|leaving| {
@@ -105,10 +107,12 @@ impl ConsumerGroup {
             .durable_state
             .member(old.as_ref().unwrap_or(id))
             .cloned();
-        // An unknown member that reports owned partitions was fenced and has not noticed. Refuse the join, so that the client drops those
-        // partitions. (Kafka admits the member, which then consumes other members' partitions until its `SyncGroup`.)
+        // An unknown member that reports owned partitions was fenced and has not noticed. Refuse
+        // the join, so that the client drops those partitions. (Kafka admits the member, which then
+        // consumes other members' partitions until its `SyncGroup`.)
         //
-        // The client rejoins with an empty member id. Accept that join even if it reports old partitions, as some static members do.
+        // The client rejoins with an empty member id. Accept that join even if it reports old
+        // partitions, as some static members do.
         if before.is_none() && subscription.claims_any && !join.member.is_empty() {
             return Err(GroupError::UnknownMemberId);
         }
@@ -118,7 +122,8 @@ impl ConsumerGroup {
             self.replace_static_member(&old, id, fx);
         }
         let must_bump_epoch = self.update_member(cx, id, before.as_ref(), wanted, None, fx);
-        // A group that is about to be downgraded to a classic group keeps its epoch, so that its members' generation stays valid.
+        // A group that is about to be downgraded to a classic group keeps its epoch, so that its
+        // members' generation stays valid.
         if !self.is_to_be_classic(cx.settings) {
             self.bump_epoch_if_needed(cx, must_bump_epoch, fx);
             self.update_target_assignment(cx, fx);
@@ -139,8 +144,9 @@ impl ConsumerGroup {
         })
     }
 
-    /// Looks up the static member that has the `group.instance.id` in `join`, and returns its member id. Returns `None` for a dynamic
-    /// member or a new instance. Fails if `join` has both ids, but its member id is not the one registered for that instance.
+    /// Looks up the static member that has the `group.instance.id` in `join`, and returns its
+    /// member id. Returns `None` for a dynamic member or a new instance. Fails if `join` has both
+    /// ids, but its member id is not the one registered for that instance.
     fn find_member_with_instance_id(&self, join: &Join) -> Result<Option<MemberId>, GroupError> {
         let Some(instance) = &join.instance else {
             return Ok(None);
@@ -152,8 +158,8 @@ impl ConsumerGroup {
         Ok(Some(join.member.clone()))
     }
 
-    /// Returns the joining member's first protocol. Fails unless the member is a consumer and offers a protocol that all classic
-    /// members support.
+    /// Returns the joining member's first protocol. Fails unless the member is a consumer and
+    /// offers a protocol that all classic members support.
     fn check_first_protocol<'a>(&self, join: &'a Join) -> Result<&'a Protocol, GroupError> {
         let mut own = join.protocols.iter();
         let has_common = own.any(|protocol| {
@@ -191,8 +197,9 @@ impl ConsumerGroup {
                 cx.image,
             ),
         };
-        // A member whose epoch is behind the group epoch must rejoin. The exception is a member with partitions to revoke: it first
-        // needs the `SyncGroup` response, to learn which partitions to give up.
+        // A member whose epoch is behind the group epoch must rejoin. The exception is a member
+        // with partitions to revoke: it first needs the `SyncGroup` response, to learn which
+        // partitions to give up.
         if is_behind && MemberState::of(current) != MemberState::UnrevokedPartitions {
             self.ensure_rejoin_deadline(&sync.by.member, join_by);
             return Err(GroupError::RebalanceInProgress);
@@ -225,7 +232,8 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Whether each partition in the target assignment of member `id` is either unowned or already owned by that member.
+    /// Whether each partition in the target assignment of member `id` is either unowned or already
+    /// owned by that member.
     fn are_target_partitions_released(&self, id: &MemberId) -> bool {
         let mut target = self
             .durable_state
@@ -278,8 +286,8 @@ impl ConsumerGroup {
     }
 }
 
-/// Builds a member's metadata from its `JoinGroup` request. `known` is the member's previous metadata, of which only the choice of a
-/// server-side assignor is kept.
+/// Builds a member's metadata from its `JoinGroup` request. `known` is the member's previous
+/// metadata, of which only the choice of a server-side assignor is kept.
 fn member_from_join_request(
     known: Option<&Member>,
     join: &Join,

@@ -1,9 +1,11 @@
-//! Upgrades a classic group to a consumer group, and downgrades it again, while its members keep consuming.
+//! Upgrades a classic group to a consumer group, and downgrades it again, while its members keep
+//! consuming.
 //!
-//! - Invariant C1: members keep their partitions, including those that a cooperative member has not revoked yet. A partition that two
-//!   members claim goes to only one of them.
+//! - Invariant C1: members keep their partitions, including those that a cooperative member has not
+//!   revoked yet. A partition that two members claim goes to only one of them.
 //! - The old group's tombstones and the new group's records are written in the same batch.
-//! - A downgrade uses the group epoch as the generation, so neither epochs nor generations decrease.
+//! - A downgrade uses the group epoch as the generation, so neither epochs nor generations
+//!   decrease.
 
 use std::collections::BTreeSet;
 
@@ -25,13 +27,16 @@ use crate::group::record::{
 };
 use crate::group::request::{ConsumerHeartbeat, Partitions};
 
-/// Checks that a classic group can be upgraded, and that the sender of `heartbeat` can then join it. Both are checked in advance, so
-/// that a refused heartbeat changes nothing. For a group without members, only the heartbeat is checked.
+/// Checks that a classic group can be upgraded, and that the sender of `heartbeat` can then join
+/// it. Both are checked in advance, so that a refused heartbeat changes nothing. For a group
+/// without members, only the heartbeat is checked.
 ///
 /// # Errors
 /// - [`GroupError::NotUpgradable`] if the settings or the members prevent an upgrade.
-/// - [`GroupError::NotAvailable`] if the group has not chosen a protocol yet, so that its subscriptions are unknown.
-/// - [`GroupError::GroupMaxSizeReached`] or [`GroupError::InvalidRegularExpression`] if the consumer group would refuse the member.
+/// - [`GroupError::NotAvailable`] if the group has not chosen a protocol yet, so that its
+///   subscriptions are unknown.
+/// - [`GroupError::GroupMaxSizeReached`] or [`GroupError::InvalidRegularExpression`] if the
+///   consumer group would refuse the member.
 pub fn check_upgrade(
     classic: &ClassicValue,
     heartbeat: &ConsumerHeartbeat,
@@ -79,7 +84,8 @@ fn check_members_upgradable(classic: &ClassicValue, cx: &Cx<'_>) -> Result<(), G
         let (Ok(_), Ok(assigned)) = (subscription, assigned) else {
             return refused("the subscription or assignment of a member is malformed");
         };
-        // Refuse an assignment with user data from a custom assignor, because the upgrade would lose that data.
+        // Refuse an assignment with user data from a custom assignor, because the upgrade would
+        // lose that data.
         if assigned.has_user_data {
             return refused(
                 "an unsupported custom assignor is in use; switch to a default assignor, or stop all members first",
@@ -90,8 +96,9 @@ fn check_members_upgradable(classic: &ClassicValue, cx: &Cx<'_>) -> Result<(), G
 }
 
 impl ConsumerGroup {
-    /// Upgrades a classic group that has passed [`check_upgrade`]. The members keep their partitions. The heartbeat that caused the
-    /// upgrade then starts a new epoch, so the classic members are asked to rejoin.
+    /// Upgrades a classic group that has passed [`check_upgrade`]. The members keep their
+    /// partitions. The heartbeat that caused the upgrade then starts a new epoch, so the classic
+    /// members are asked to rejoin.
     pub fn of_classic(cx: &Cx<'_>, id: GroupId, classic: ClassicGroup, fx: &mut Effects) -> Self {
         let mut group = Self::new(id);
         let epoch = classic.generation().max(1);
@@ -108,8 +115,9 @@ impl ConsumerGroup {
             let wanted = Some(to_consumer_member(member, said));
             group.write_fact(Fact::ConsumerMember(member.member.clone(), wanted), fx);
         }
-        // The classic leader's assignment may be based on outdated topic metadata. Store 0 instead of the real metadata hash, so that
-        // the group sees a metadata change and computes a new assignment even if no subscription changes.
+        // The classic leader's assignment may be based on outdated topic metadata. Store 0 instead
+        // of the real metadata hash, so that the group sees a metadata change and computes a new
+        // assignment even if no subscription changes.
         let value = ConsumerEpochValue {
             epoch,
             metadata_hash: 0,
@@ -119,14 +127,16 @@ impl ConsumerGroup {
             group.write_initial_assignment(&member.member, epoch, share, fx);
             group.restart_session_timer(cx, &member.member);
         }
-        // The target assignment was copied from the classic group, so it has no computation time (`at`). The next target assignment can
-        // therefore be computed at once, without waiting for the assignment interval.
+        // The target assignment was copied from the classic group, so it has no computation time
+        // (`at`). The next target assignment can therefore be computed at once, without waiting for
+        // the assignment interval.
         let value = ConsumerTargetEpochValue { epoch, at: None };
         group.write_fact(Fact::ConsumerTargetEpoch(Some(value)), fx);
         group
     }
 
-    /// Writes the partitions in `share` as both the target assignment and the current assignment of member `id`.
+    /// Writes the partitions in `share` as both the target assignment and the current assignment of
+    /// member `id`.
     fn write_initial_assignment(
         &mut self,
         id: &MemberId,
@@ -150,8 +160,8 @@ impl ConsumerGroup {
         self.write_fact(Fact::ConsumerCurrent(id.clone(), Some(current)), fx);
     }
 
-    /// Whether the group should be downgraded to a classic group: it has members, all of them use the classic protocol, and the
-    /// migration policy and the size limits allow the downgrade.
+    /// Whether the group should be downgraded to a classic group: it has members, all of them use
+    /// the classic protocol, and the migration policy and the size limits allow the downgrade.
     pub fn is_to_be_classic(&self, settings: &GroupConfig) -> bool {
         let is_allowed = matches!(
             settings.consumer.migration,
@@ -181,7 +191,8 @@ impl ConsumerGroup {
                 session_timeout: classic.session_timeout,
                 rebalance_timeout: member.rebalance_timeout,
                 protocols: classic.protocols.clone(),
-                // `ClassicGroup::of_members` fills in the assignment after choosing the group's protocol.
+                // `ClassicGroup::of_members` fills in the assignment after choosing the group's
+                // protocol.
                 assignment: Bytes::new(),
             })
         });
@@ -206,9 +217,10 @@ impl ConsumerGroup {
     }
 }
 
-/// Returns the partitions that each member owns, in the order of `members`. A member owns the partitions of its last assignment, and
-/// the partitions that its subscription (in `said`) reports as owned. The subscription matters because cooperative members keep
-/// consuming during a rebalance, when no assignment is stored for them.
+/// Returns the partitions that each member owns, in the order of `members`. A member owns the
+/// partitions of its last assignment, and the partitions that its subscription (in `said`) reports
+/// as owned. The subscription matters because cooperative members keep consuming during a
+/// rebalance, when no assignment is stored for them.
 fn owned_partitions_by_member(
     members: &[ClassicMember],
     said: &[embedded::DecodedSubscription],
@@ -222,7 +234,8 @@ fn owned_partitions_by_member(
     let claimed: Vec<&Partitions> = said.iter().map(|said| &said.owned).collect();
     let mut taken = BTreeSet::new();
     let mut shares = vec![Partitions::new(); members.len()];
-    // If a partition is assigned to one member and reported as owned by another, the assignment wins.
+    // If a partition is assigned to one member and reported as owned by another, the assignment
+    // wins.
     for all in [assigned.iter().collect(), claimed] {
         for (share, partitions) in shares.iter_mut().zip(all) {
             for (topic, indexes) in partitions {

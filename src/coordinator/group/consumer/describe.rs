@@ -56,7 +56,8 @@ impl ConsumerGroup {
 
     fn describe_member(&self, id: &MemberId, member: &Member) -> ConsumerDescribedMember {
         let current = self.durable_state.current_assignment(id);
-        // Report the partitions that are being revoked as assigned, because the member owns them until it confirms the revocation.
+        // Report the partitions that are being revoked as assigned, because the member owns them
+        // until it confirms the revocation.
         let mut assigned = current.assigned.clone();
         for (topic, indexes) in &current.revoking {
             assigned.entry(*topic).or_default().extend(indexes);

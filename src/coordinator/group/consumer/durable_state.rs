@@ -1,9 +1,11 @@
 //! The durable state of a consumer group.
 //!
-//! - The state depends only on the group's records, so a coordinator that replays the log arrives at the same state.
-//! - Records can be applied in any order. Compaction keeps only the last record of each key, so a member's assignment may come before
-//!   the member's own record.
-//! - Invariant C1: a partition's only owner is the member whose current assignment lists it as assigned or as being revoked.
+//! - The state depends only on the group's records, so a coordinator that replays the log arrives
+//!   at the same state.
+//! - Records can be applied in any order. Compaction keeps only the last record of each key, so a
+//!   member's assignment may come before the member's own record.
+//! - Invariant C1: a partition's only owner is the member whose current assignment lists it as
+//!   assigned or as being revoked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,15 +33,17 @@ pub(super) struct DurableState {
     currents: BTreeMap<MemberId, ConsumerCurrentValue>,
     /// The owner of each partition, derived from the current assignments.
     owners: BTreeMap<TopicId, BTreeMap<PartitionIndex, MemberId>>,
-    /// The number of members in the state `STATE_STABLE`, by their epoch. An epoch without such members has no entry.
+    /// The number of members in the state `STATE_STABLE`, by their epoch. An epoch without such
+    /// members has no entry.
     stable_counts: BTreeMap<i32, usize>,
-    /// The estimated memory use of the resolved topic patterns and of the target and current assignments.
+    /// The estimated memory use of the resolved topic patterns and of the target and current
+    /// assignments.
     heap_bytes: usize,
 }
 
 impl DurableState {
-    /// Applies the content of one log record, and returns whether the group's subscribed topics may have changed. Records about offsets
-    /// and about other kinds of groups are ignored.
+    /// Applies the content of one log record, and returns whether the group's subscribed topics may
+    /// have changed. Records about offsets and about other kinds of groups are ignored.
     pub(super) fn apply(&mut self, fact: Fact) -> bool {
         let id = match &fact {
             Fact::ConsumerMember(id, _) | Fact::ConsumerCurrent(id, _) => id.clone(),
@@ -66,7 +70,8 @@ impl DurableState {
         self.stable_counts.get(&epoch).copied().unwrap_or(0)
     }
 
-    /// Whether every member is stable at the target assignment's epoch. Called for each heartbeat, so it must not iterate over the members.
+    /// Whether every member is stable at the target assignment's epoch. Called for each heartbeat,
+    /// so it must not iterate over the members.
     pub(super) fn are_all_reconciled(&self) -> bool {
         self.stable_member_count(self.target_epoch()) == self.members().len()
     }
@@ -117,7 +122,8 @@ impl DurableState {
         insert_or_remove(&mut self.currents, id, value);
     }
 
-    /// Returns the estimated memory use of the pattern or assignment that `fact` sets, before and after `fact` is applied.
+    /// Returns the estimated memory use of the pattern or assignment that `fact` sets, before and
+    /// after `fact` is applied.
     fn heap_bytes_change(&self, fact: &Fact) -> (Option<usize>, Option<usize>) {
         match fact {
             Fact::ConsumerRegex(pattern, value) => (
@@ -150,7 +156,8 @@ impl DurableState {
         self.epoch.map_or(0, |value| value.epoch)
     }
 
-    /// The hash of the subscribed topics' metadata, as of the last bump of the group epoch. It is 0 before the first bump.
+    /// The hash of the subscribed topics' metadata, as of the last bump of the group epoch. It is 0
+    /// before the first bump.
     pub(super) fn metadata_hash(&self) -> i64 {
         self.epoch.map_or(0, |value| value.metadata_hash)
     }
@@ -183,7 +190,8 @@ impl DurableState {
         self.members.member_id_of_instance(instance)
     }
 
-    /// The subscription patterns (regular expressions) that have been evaluated, each with the topics that it matched.
+    /// The subscription patterns (regular expressions) that have been evaluated, each with the
+    /// topics that it matched.
     pub(super) const fn resolved_patterns(&self) -> &BTreeMap<Arc<str>, ConsumerRegexValue> {
         &self.patterns
     }
@@ -215,7 +223,8 @@ impl DurableState {
         self.owners.get(&topic)?.get(&index)
     }
 
-    /// The topics that members subscribe to, by name or through a resolved pattern. The topics need not exist.
+    /// The topics that members subscribe to, by name or through a resolved pattern. The topics need
+    /// not exist.
     pub(super) fn subscribed_topics(&self) -> BTreeSet<&Arc<str>> {
         let by_name = self.members.topics();
         let patterns = self.members.patterns();
@@ -225,7 +234,8 @@ impl DurableState {
             .collect()
     }
 
-    /// The tombstones that delete the group. They are ordered so that no remaining record refers to a deleted record.
+    /// The tombstones that delete the group. They are ordered so that no remaining record refers to
+    /// a deleted record.
     pub(super) fn tombstones(&self) -> Vec<Fact> {
         let ids = |keys: Vec<&MemberId>, fact: fn(MemberId) -> Fact| -> Vec<Fact> {
             keys.into_iter().cloned().map(fact).collect()

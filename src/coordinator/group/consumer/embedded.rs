@@ -1,7 +1,9 @@
-//! Decodes and encodes the subscriptions and assignments that classic consumers embed in `JoinGroup` and `SyncGroup`. The embedded data
-//! identifies topics by name, while a consumer group assigns partitions by topic id.
+//! Decodes and encodes the subscriptions and assignments that classic consumers embed in
+//! `JoinGroup` and `SyncGroup`. The embedded data identifies topics by name, while a consumer group
+//! assigns partitions by topic id.
 //!
-//! The bytes come from clients. Malformed bytes are an error, and partitions that do not exist are left out.
+//! The bytes come from clients. Malformed bytes are an error, and partitions that do not exist are
+//! left out.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,9 +22,11 @@ use crate::group::request::Partitions;
 #[derive(Debug, Default)]
 pub(super) struct DecodedSubscription {
     pub(super) topics: BTreeSet<Arc<str>>,
-    /// The partitions that the consumer reported as still owned when it rejoined. Consumers that rebalance eagerly normally report none.
+    /// The partitions that the consumer reported as still owned when it rejoined. Consumers that
+    /// rebalance eagerly normally report none.
     pub(super) owned: Partitions,
-    /// Whether the consumer reported any partition as owned. Unlike `owned`, this also counts partitions that no longer exist.
+    /// Whether the consumer reported any partition as owned. Unlike `owned`, this also counts
+    /// partitions that no longer exist.
     pub(super) claims_any: bool,
     pub(super) rack: Option<Arc<str>>,
 }
@@ -79,8 +83,8 @@ pub(super) fn decode_assignment(
     })
 }
 
-/// Encodes an assignment in the consumer protocol version that the member used for its `subscription`. If this release does not know that
-/// version, uses the nearest one that it knows.
+/// Encodes an assignment in the consumer protocol version that the member used for its
+/// `subscription`. If this release does not know that version, uses the nearest one that it knows.
 pub(super) fn encode_assignment(
     partitions: &Partitions,
     subscription: &[u8],
@@ -99,7 +103,8 @@ pub(super) fn encode_assignment(
         assigned_partitions: topics.collect(),
         user_data: None,
     };
-    // Encoding cannot fail: the topic names and partition counts were received in Kafka requests, so they fit the wire format.
+    // Encoding cannot fail: the topic names and partition counts were received in Kafka requests,
+    // so they fit the wire format.
     versioned::encode(&assignment, version.clamp(versions.min, versions.max)).unwrap_or_default()
 }
 

@@ -1,7 +1,8 @@
 //! Removes members that leave, or that are fenced because they have missed a deadline.
 //!
 //! - A removed member owns no partitions, and no record refers to it.
-//! - A static member that leaves temporarily keeps its assignment until it returns or its session ends.
+//! - A static member that leaves temporarily keeps its assignment until it returns or its session
+//!   ends.
 
 use super::{ConsumerGroup, STATIC_LEAVE_EPOCH, Timer};
 use crate::group::effects::{Cx, Effects};
@@ -53,8 +54,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Marks a static member as temporarily absent. The member has stopped consuming, so the partitions that it was revoking become
-    /// free. The member keeps the rest of its assignment.
+    /// Marks a static member as temporarily absent. The member has stopped consuming, so the
+    /// partitions that it was revoking become free. The member keeps the rest of its assignment.
     fn mark_static_member_absent(&mut self, id: &MemberId, fx: &mut Effects) {
         let current = ConsumerCurrentValue {
             epoch: STATIC_LEAVE_EPOCH,
@@ -66,14 +67,16 @@ impl ConsumerGroup {
         self.timers.cancel(&(id.clone(), Timer::Rebalance));
     }
 
-    /// Removes the member with the lowest id. While the cluster is a standby, the coordinator calls this repeatedly to empty the group.
+    /// Removes the member with the lowest id. While the cluster is a standby, the coordinator calls
+    /// this repeatedly to empty the group.
     pub(in crate::group) fn remove_first_member(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let first = self.durable_state.members().keys().next().cloned();
         self.remove_members(cx, first.as_slice(), fx);
     }
 
-    /// Removes the members in `ids`. Bumps the group epoch, unless the group is about to be downgraded to a classic group.
-    /// The new target assignment is computed later, when a remaining member heartbeats or rejoins.
+    /// Removes the members in `ids`. Bumps the group epoch, unless the group is about to be
+    /// downgraded to a classic group. The new target assignment is computed later, when a remaining
+    /// member heartbeats or rejoins.
     pub(super) fn remove_members(&mut self, cx: &Cx<'_>, ids: &[MemberId], fx: &mut Effects) {
         let ids = ids
             .iter()
@@ -86,16 +89,18 @@ impl ConsumerGroup {
             self.write_member_tombstones(id, fx);
             self.cancel_timers(id);
         }
-        // Do not bump the epoch of a group that is about to be downgraded to a classic group. The epoch becomes the classic generation, so
-        // a bump would leave the remaining members with an outdated generation. They would then lose their partitions instead of being
-        // asked to rejoin.
+        // Do not bump the epoch of a group that is about to be downgraded to a classic group. The
+        // epoch becomes the classic generation, so a bump would leave the remaining members with an
+        // outdated generation. They would then lose their partitions instead of being asked to
+        // rejoin.
         if !self.is_to_be_classic(cx.settings) {
             let metadata_hash = self.topics_hash(cx.image);
             self.bump_epoch(metadata_hash, fx);
         }
     }
 
-    /// Writes the tombstones for a member, and for its pattern if no other member uses that pattern.
+    /// Writes the tombstones for a member, and for its pattern if no other member uses that
+    /// pattern.
     pub(super) fn write_member_tombstones(&mut self, id: &MemberId, fx: &mut Effects) {
         let pattern = self.durable_state.member(id);
         let pattern = pattern.and_then(|member| member.topics_regex.clone());

@@ -1,4 +1,5 @@
-//! Handles `ConsumerGroupHeartbeat`, in which a member reports its subscription and its partitions, and receives its assignment.
+//! Handles `ConsumerGroupHeartbeat`, in which a member reports its subscription and its partitions,
+//! and receives its assignment.
 //!
 //! - A refused heartbeat changes nothing, because all checks run before the first write.
 //! - The response contains the assignment only if it has changed or the member may not know it.
@@ -19,7 +20,8 @@ use crate::group::names::MemberId;
 use crate::group::record::Fact;
 use crate::group::request::{AskId, ConsumerHeard, ConsumerHeartbeat, Partitions, Response};
 
-/// Validates a heartbeat's fields without looking at the group. Call this before creating or upgrading a group for the heartbeat.
+/// Validates a heartbeat's fields without looking at the group. Call this before creating or
+/// upgrading a group for the heartbeat.
 ///
 /// # Errors
 /// [`GroupError::InvalidRequest`], [`GroupError::UnsupportedAssignor`].
@@ -73,7 +75,8 @@ pub fn check(heartbeat: &ConsumerHeartbeat, settings: &GroupConfig) -> Result<()
 }
 
 impl ConsumerGroup {
-    /// Answers a `ConsumerGroupHeartbeat` request. The caller must have validated the request with [`check`].
+    /// Answers a `ConsumerGroupHeartbeat` request. The caller must have validated the request with
+    /// [`check`].
     pub fn heartbeat(
         &mut self,
         cx: &Cx<'_>,
@@ -120,7 +123,8 @@ impl ConsumerGroup {
         })
     }
 
-    /// Adds, replaces or updates the member as its heartbeat says. Returns whether the group needs a new epoch.
+    /// Adds, replaces or updates the member as its heartbeat says. Returns whether the group needs
+    /// a new epoch.
     fn apply_member_changes(
         &mut self,
         cx: &Cx<'_>,
@@ -163,7 +167,8 @@ impl ConsumerGroup {
         Ok(has_subscription_changed || assignor != self.preferred_assignor(&cx.settings.consumer))
     }
 
-    /// Checks that the group has room for a new member. Unlike in Kafka, callers skip this check for a returning static member.
+    /// Checks that the group has room for a new member. Unlike in Kafka, callers skip this check
+    /// for a returning static member.
     pub(super) fn check_room_for_member(&self, cx: &Cx<'_>) -> Result<(), GroupError> {
         if self.durable_state.members().len() >= cx.settings.consumer.size_max {
             return Err(GroupError::GroupMaxSizeReached);
@@ -171,8 +176,9 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// Stores `wanted` as the member's metadata, and returns whether the group needs a new epoch. `pattern` is the member's new regular
-    /// expression, if the group has yet to match it against the topics.
+    /// Stores `wanted` as the member's metadata, and returns whether the group needs a new epoch.
+    /// `pattern` is the member's new regular expression, if the group has yet to match it against
+    /// the topics.
     pub(super) fn update_member(
         &mut self,
         cx: &Cx<'_>,
@@ -200,7 +206,8 @@ impl ConsumerGroup {
         have_topics_changed || has_pattern_changed || self.durable_state.epoch() == 0
     }
 
-    /// Moves the member's current assignment one step towards its target assignment. Returns whether the assigned partitions changed.
+    /// Moves the member's current assignment one step towards its target assignment. Returns
+    /// whether the assigned partitions changed.
     pub(super) fn reconcile_member(
         &mut self,
         cx: &Cx<'_>,
@@ -219,8 +226,8 @@ impl ConsumerGroup {
         }
         let nothing = Partitions::new();
         let target = self.durable_state.target_assignment(id).unwrap_or(&nothing);
-        // Check the subscription only for the topics in the member's current and target assignments. This saves time, because the
-        // member may subscribe to many more topics.
+        // Check the subscription only for the topics in the member's current and target
+        // assignments. This saves time, because the member may subscribe to many more topics.
         let concerned = current.assigned.keys().chain(target.keys()).copied();
         let subscribed = concerned.filter(|topic| self.is_subscribed_to(member, *topic, cx.image));
         let next = next_assignment(

@@ -1,6 +1,8 @@
-//! The members of a consumer group, with counts of the topics, patterns and assignors that they use.
+//! The members of a consumer group, with counts of the topics, patterns and assignors that they
+//! use.
 //!
-//! - The counts are updated incrementally, so adding or removing a member never scans the other members.
+//! - The counts are updated incrementally, so adding or removing a member never scans the other
+//!   members.
 //! - Members that subscribe to the same topics share one set in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +16,8 @@ use crate::group::names::{InstanceId, MemberId};
 use crate::group::record::{ConsumerClassicValue, ConsumerMemberValue};
 use crate::group::request::{Client, Protocol};
 
-/// A member's metadata in memory. Unlike in [`ConsumerMemberValue`], the set of topics can be shared with other members.
+/// A member's metadata in memory. Unlike in [`ConsumerMemberValue`], the set of topics can be
+/// shared with other members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Member {
     pub(super) instance: Option<InstanceId>,
@@ -72,24 +75,28 @@ pub(super) struct Members {
     instances: BTreeMap<InstanceId, MemberId>,
     /// The number of members that subscribe to each distinct set of topics.
     topic_sets: Counts<Arc<BTreeSet<Arc<str>>>>,
-    /// For each topic, the number of distinct subscriptions (the keys of `topic_sets`) that include it. This is not a count of members.
+    /// For each topic, the number of distinct subscriptions (the keys of `topic_sets`) that include
+    /// it. This is not a count of members.
     topics: Counts<Arc<str>>,
     patterns: Counts<Arc<str>>,
     assignors: Counts<Arc<str>>,
     /// The number of members that use the classic protocol.
     classic_count: usize,
-    /// The sum, over all classic members, of the size of the member's largest `JoinGroup` protocol entry.
-    /// It estimates how large the group's record would be after a downgrade to a classic group.
+    /// The sum, over all classic members, of the size of the member's largest `JoinGroup` protocol
+    /// entry. It estimates how large the group's record would be after a downgrade to a classic
+    /// group.
     classic_bytes: usize,
     classic_votes: Votes,
     heap_bytes: usize,
 }
 
 impl Members {
-    /// Adds, replaces or removes a member. Returns whether the group's combined set of topics or patterns has changed.
+    /// Adds, replaces or removes a member. Returns whether the group's combined set of topics or
+    /// patterns has changed.
     pub(super) fn set_or_remove(&mut self, id: MemberId, mut member: Option<Member>) -> bool {
-        // Add the new metadata to the counts before subtracting the old metadata. Otherwise the count of a topic in both subscriptions
-        // could briefly drop to zero, which would be reported as a change.
+        // Add the new metadata to the counts before subtracting the old metadata. Otherwise the
+        // count of a topic in both subscriptions could briefly drop to zero, which would be
+        // reported as a change.
         let has_more = member
             .as_mut()
             .is_some_and(|member| self.add_to_counts(member));
@@ -109,9 +116,9 @@ impl Members {
         has_more || has_fewer
     }
 
-    /// Adds the member to the group's counts, such as the number of subscribers per topic. Returns whether the member is the first
-    /// subscriber of any topic or pattern. If another member subscribes to the same topics, `member.topics` is changed to share that
-    /// member's allocation.
+    /// Adds the member to the group's counts, such as the number of subscribers per topic. Returns
+    /// whether the member is the first subscriber of any topic or pattern. If another member
+    /// subscribes to the same topics, `member.topics` is changed to share that member's allocation.
     fn add_to_counts(&mut self, member: &mut Member) -> bool {
         if let Some(shared) = self.topic_sets.stored_key(&member.topics) {
             member.topics = Arc::clone(shared);
@@ -138,8 +145,8 @@ impl Members {
         has_more
     }
 
-    /// Subtracts the member from the group's totals of subscriptions, assignors, classic protocols and memory use. Returns whether it was
-    /// the last subscriber of a topic or a pattern.
+    /// Subtracts the member from the group's totals of subscriptions, assignors, classic protocols
+    /// and memory use. Returns whether it was the last subscriber of a topic or a pattern.
     fn remove_from_counts(&mut self, member: &Member) -> bool {
         let mut has_fewer = false;
         self.heap_bytes -= member.heap_bytes();
@@ -176,7 +183,8 @@ impl Members {
         self.topics.keys()
     }
 
-    /// The regular expressions that members subscribe to, whether or not they have been matched against the topics yet.
+    /// The regular expressions that members subscribe to, whether or not they have been matched
+    /// against the topics yet.
     pub(super) fn patterns(&self) -> impl Iterator<Item = &Arc<str>> {
         self.patterns.keys()
     }

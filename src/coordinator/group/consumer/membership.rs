@@ -1,9 +1,11 @@
-//! Finds the member that a heartbeat belongs to, and validates the heartbeat's epoch and instance id.
+//! Finds the member that a heartbeat belongs to, and validates the heartbeat's epoch and instance
+//! id.
 //!
-//! - A member that has missed a response still sends its previous epoch. The coordinator accepts that epoch if the member claims to
-//!   own only partitions that are assigned to it.
-//! - An instance id belongs to one member. A new member can take it over only if the old member has left temporarily, or if the old
-//!   member uses the classic protocol. That protocol always allows a static member to be replaced.
+//! - A member that has missed a response still sends its previous epoch. The coordinator accepts
+//!   that epoch if the member claims to own only partitions that are assigned to it.
+//! - An instance id belongs to one member. A new member can take it over only if the old member has
+//!   left temporarily, or if the old member uses the classic protocol. That protocol always allows
+//!   a static member to be replaced.
 
 use super::members::Member;
 use super::reconcile::{MemberState, owns_only_assigned_partitions};
@@ -21,13 +23,14 @@ pub(super) enum SenderMembership {
     New,
     /// The sender is already a member.
     Known,
-    /// The sender replaces the static member that has the same instance id. The value is that member's id, which may equal the sender's
-    /// own.
+    /// The sender replaces the static member that has the same instance id. The value is that
+    /// member's id, which may equal the sender's own.
     Replaces(MemberId),
 }
 
 impl ConsumerGroup {
-    /// Identifies the sender of a heartbeat. Fails if its member id, instance id or epoch is not valid.
+    /// Identifies the sender of a heartbeat. Fails if its member id, instance id or epoch is not
+    /// valid.
     pub(super) fn check_sender_membership(
         &self,
         heartbeat: &ConsumerHeartbeat,
@@ -42,15 +45,17 @@ impl ConsumerGroup {
                 Some(known) if known != id && !is_joining => {
                     return Err(GroupError::FencedInstanceId);
                 }
-                // A sender that is already a member must not take another member's instance id. The replacement would overwrite the
-                // sender's own assignment, and leave the sender's partitions without an owner.
+                // A sender that is already a member must not take another member's instance id. The
+                // replacement would overwrite the sender's own assignment, and leave the sender's
+                // partitions without an owner.
                 Some(known) if known != id && is_member => {
                     return Err(GroupError::UnreleasedInstanceId);
                 }
                 Some(known) if is_joining && self.may_replace_static_member(known) => {
                     return Ok(SenderMembership::Replaces(known.clone()));
                 }
-                // The sender holds the instance id itself. It may be joining again, after a lost response or a fencing error.
+                // The sender holds the instance id itself. It may be joining again, after a lost
+                // response or a fencing error.
                 Some(known) if known == id => {}
                 Some(_) => return Err(GroupError::UnreleasedInstanceId),
             }
@@ -75,7 +80,8 @@ impl ConsumerGroup {
         is_classic || self.durable_state.current_assignment(id).epoch == STATIC_LEAVE_EPOCH
     }
 
-    /// Transfers a static member's metadata, target and current assignment to the member id `new`, and resets its member epoch to 0.
+    /// Transfers a static member's metadata, target and current assignment to the member id `new`,
+    /// and resets its member epoch to 0.
     pub(super) fn replace_static_member(
         &mut self,
         old: &MemberId,
@@ -111,11 +117,13 @@ impl ConsumerGroup {
     }
 }
 
-/// Checks that the heartbeat has epoch 0 (a join) or the member's current epoch. There are two special cases:
+/// Checks that the heartbeat has epoch 0 (a join) or the member's current epoch. There are two
+/// special cases:
 ///
-/// - The previous epoch is accepted too, if the heartbeat lists its owned partitions and all of them are assigned to the member.
-/// - If the member's record has a state that this release does not recognize, the member is fenced, whatever its epoch, until it reports
-///   that it owns no partitions.
+/// - The previous epoch is accepted too, if the heartbeat lists its owned partitions and all of
+///   them are assigned to the member.
+/// - If the member's record has a state that this release does not recognize, the member is fenced,
+///   whatever its epoch, until it reports that it owns no partitions.
 fn check_member_epoch(
     current: &ConsumerCurrentValue,
     heartbeat: &ConsumerHeartbeat,

@@ -1,8 +1,9 @@
 //! Decides which clients may commit and fetch a consumer group's offsets.
 //!
 //! - Invariant C4: a fenced member cannot commit.
-//! - A member of the consumer protocol may commit with an older epoch for the partitions that it has owned ever since that epoch
-//!   (KIP-1251). This is safe because no other member has owned them in the meantime.
+//! - A member of the consumer protocol may commit with an older epoch for the partitions that it
+//!   has owned ever since that epoch (KIP-1251). This is safe because no other member has owned
+//!   them in the meantime.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,8 @@ use crate::group::request::Identity;
 pub enum MayCommit {
     /// All partitions.
     All,
-    /// Only those of the member's partitions that it already owned in the member epoch that its request carries.
+    /// Only those of the member's partitions that it already owned in the member epoch that its
+    /// request carries.
     HeldSince {
         /// The member epoch in the request.
         epoch: i32,
@@ -30,7 +32,8 @@ pub enum MayCommit {
 }
 
 impl MayCommit {
-    /// Checks that the client may commit for this partition. `topic` is `None` if the topic does not exist.
+    /// Checks that the client may commit for this partition. `topic` is `None` if the topic does
+    /// not exist.
     ///
     /// # Errors
     /// [`GroupError::StaleMemberEpoch`].
@@ -50,14 +53,16 @@ impl MayCommit {
 }
 
 impl ConsumerGroup {
-    /// Checks that the client `by` may commit offsets, and returns for which partitions. `knows_epochs` says whether the request's
-    /// version supports member epochs, as `OffsetCommit` does from version 9.
+    /// Checks that the client `by` may commit offsets, and returns for which partitions.
+    /// `knows_epochs` says whether the request's version supports member epochs, as `OffsetCommit`
+    /// does from version 9.
     ///
     /// # Errors
-    /// [`GroupError::UnknownMemberId`], [`GroupError::UnsupportedVersion`], [`GroupError::IllegalGeneration`],
-    /// [`GroupError::StaleMemberEpoch`].
+    /// [`GroupError::UnknownMemberId`], [`GroupError::UnsupportedVersion`],
+    /// [`GroupError::IllegalGeneration`], [`GroupError::StaleMemberEpoch`].
     pub fn check_commit(&self, by: &Identity, knows_epochs: bool) -> Result<MayCommit, GroupError> {
-        // Admin tools and consumers with a manual assignment send a negative generation. They may commit while the group is empty.
+        // Admin tools and consumers with a manual assignment send a negative generation. They may
+        // commit while the group is empty.
         if by.generation < 0 && self.is_empty() {
             return Ok(MayCommit::All);
         }
@@ -81,10 +86,12 @@ impl ConsumerGroup {
         }
     }
 
-    /// Checks that a client may fetch offsets. A client that identifies itself as a member must send its current epoch.
+    /// Checks that a client may fetch offsets. A client that identifies itself as a member must
+    /// send its current epoch.
     ///
     /// # Errors
-    /// [`GroupError::UnknownMemberId`], [`GroupError::IllegalGeneration`], [`GroupError::StaleMemberEpoch`].
+    /// [`GroupError::UnknownMemberId`], [`GroupError::IllegalGeneration`],
+    /// [`GroupError::StaleMemberEpoch`].
     pub fn check_fetch(&self, by: &Identity) -> Result<(), GroupError> {
         if by.generation < 0 && by.member.is_empty() {
             return Ok(());
@@ -99,7 +106,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Compiles the regular expressions that members subscribe to. Expressions that do not compile are left out.
+    /// Compiles the regular expressions that members subscribe to. Expressions that do not compile
+    /// are left out.
     pub(in crate::group) fn compiled_patterns(&self) -> Vec<Pattern> {
         let texts = self.durable_state.indexed_members().patterns();
         texts.filter_map(|text| Pattern::new(text).ok()).collect()

@@ -1,10 +1,12 @@
-//! Reconciliation: moves a member's current assignment towards its target, one step for each heartbeat.
+//! Reconciliation: moves a member's current assignment towards its target, one step for each
+//! heartbeat.
 //!
-//! - Invariant C1: a partition is assigned only when it has no owner. A member that must revoke a partition owns it until it confirms the
-//!   revocation.
-//! - A member advances to the target's epoch only after it has revoked all partitions that are not in its target.
-//! - A step never lowers a member's epoch. When the epoch rises, the old epoch is kept in `previous_epoch`, because a member that misses
-//!   the response sends the old epoch again.
+//! - Invariant C1: a partition is assigned only when it has no owner. A member that must revoke a
+//!   partition owns it until it confirms the revocation.
+//! - A member advances to the target's epoch only after it has revoked all partitions that are not
+//!   in its target.
+//! - A step never lowers a member's epoch. When the epoch rises, the old epoch is kept in
+//!   `previous_epoch`, because a member that misses the response sends the old epoch again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +23,8 @@ const STATE_UNRELEASED_PARTITIONS: i8 = 2;
 /// The state of a member's reconciliation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MemberState {
-    /// The member has no partitions to revoke and waits for none. Its epoch may still be behind that of the latest target.
+    /// The member has no partitions to revoke and waits for none. Its epoch may still be behind
+    /// that of the latest target.
     Stable,
     /// The member must give up partitions before its reconciliation can continue.
     UnrevokedPartitions,
@@ -49,7 +52,8 @@ pub(super) struct ReconciliationInput<'a, F> {
     pub(super) epoch: i32,
     /// The member's target assignment.
     pub(super) target: &'a Partitions,
-    /// The topics that the member still subscribes to, among the topics of its current and target assignments.
+    /// The topics that the member still subscribes to, among the topics of its current and target
+    /// assignments.
     pub(super) subscribed: &'a BTreeSet<TopicId>,
     /// The partitions that the member reports as owned. `None` if its heartbeat omits them.
     pub(super) owned: Option<&'a Partitions>,
@@ -57,12 +61,14 @@ pub(super) struct ReconciliationInput<'a, F> {
     pub(super) is_free: F,
 }
 
-/// Whether the member has reached its target assignment: its state is `Stable`, and its epoch is that of the target assignment.
+/// Whether the member has reached its target assignment: its state is `Stable`, and its epoch is
+/// that of the target assignment.
 pub(super) fn is_reconciled(current: &ConsumerCurrentValue, target_epoch: i32) -> bool {
     MemberState::of(current) == MemberState::Stable && current.epoch == target_epoch
 }
 
-/// Returns the member's current assignment after one step towards its target. The value is unchanged if no step is possible.
+/// Returns the member's current assignment after one step towards its target. The value is
+/// unchanged if no step is possible.
 pub(super) fn next_assignment<F>(
     current: &ConsumerCurrentValue,
     input: &ReconciliationInput<'_, F>,
@@ -70,8 +76,9 @@ pub(super) fn next_assignment<F>(
 where
     F: Fn(TopicId, PartitionIndex) -> bool,
 {
-    // A member that has reached its target keeps its assignment, unless it has unsubscribed from one of the assigned topics. The target
-    // may not reflect that yet, because the next target is computed only after the assignment interval.
+    // A member that has reached its target keeps its assignment, unless it has unsubscribed from
+    // one of the assigned topics. The target may not reflect that yet, because the next target is
+    // computed only after the assignment interval.
     let mut topics = current.assigned.keys();
     if is_reconciled(current, input.epoch) && topics.all(|topic| input.subscribed.contains(topic)) {
         return current.clone();
@@ -96,8 +103,8 @@ where
     advance_to_target_epoch(current, &kept, input)
 }
 
-/// Advances the member to the target's epoch and assigns its target partitions. Leaves out partitions that another member still owns, and
-/// topics that the member has unsubscribed from.
+/// Advances the member to the target's epoch and assigns its target partitions. Leaves out
+/// partitions that another member still owns, and topics that the member has unsubscribed from.
 fn advance_to_target_epoch<F>(
     current: &ConsumerCurrentValue,
     kept: &Partitions,
@@ -138,8 +145,8 @@ where
     }
 }
 
-/// Moves the assigned partitions of topics that are not in `subscribed` to `revoking`. The member can then give them up together with
-/// the partitions that it is already revoking.
+/// Moves the assigned partitions of topics that are not in `subscribed` to `revoking`. The member
+/// can then give them up together with the partitions that it is already revoking.
 fn revoke_unsubscribed_partitions(
     current: &ConsumerCurrentValue,
     subscribed: &BTreeSet<TopicId>,
@@ -156,7 +163,8 @@ fn revoke_unsubscribed_partitions(
     next
 }
 
-/// Whether the member owns any of `partitions`. A member that does not report its partitions is assumed to own them all.
+/// Whether the member owns any of `partitions`. A member that does not report its partitions is
+/// assumed to own them all.
 fn may_own_any_partition_of(owned: Option<&Partitions>, partitions: &Partitions) -> bool {
     let Some(owned) = owned else {
         return !partitions.is_empty();
@@ -167,7 +175,8 @@ fn may_own_any_partition_of(owned: Option<&Partitions>, partitions: &Partitions)
     })
 }
 
-/// Whether `owned` is a subset of `assigned`. False if `owned` is `None`, because the member's partitions are then unknown.
+/// Whether `owned` is a subset of `assigned`. False if `owned` is `None`, because the member's
+/// partitions are then unknown.
 pub(super) fn owns_only_assigned_partitions(
     owned: Option<&Partitions>,
     assigned: &Partitions,

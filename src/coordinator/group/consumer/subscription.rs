@@ -1,14 +1,18 @@
-//! Tracks the topics that a consumer group subscribes to, and bumps the group epoch when they change. A *pattern* is a subscription by
-//! regular expression, and to *resolve* a pattern is to find the topics that match it.
+//! Tracks the topics that a consumer group subscribes to, and bumps the group epoch when they
+//! change. A *pattern* is a subscription by regular expression, and to *resolve* a pattern is to
+//! find the topics that match it.
 //!
-//! - A new pattern is normally resolved immediately, so that its member need not wait for a refresh.
-//! - A *refresh* resolves all patterns again when topics have changed or the results are old, but at most every ten seconds.
-//! - As in Kafka, a pattern matches only the topics that the sender of the current heartbeat is authorized to see. The join of a
-//!   classic member resolves no patterns.
-//! - Resolving blocks all groups of the broker, and a member can send a new pattern with every heartbeat. After a few new patterns,
-//!   further ones therefore wait for the next refresh. A refresh resolves only a few patterns in each heartbeat.
-//! - The group epoch rises when a subscribed topic is created, deleted, expanded or recreated. The group detects this with a hash of
-//!   the topics, which it stores with the epoch.
+//! - A new pattern is normally resolved immediately, so that its member need not wait for a
+//!   refresh.
+//! - A *refresh* resolves all patterns again when topics have changed or the results are old, but
+//!   at most every ten seconds.
+//! - As in Kafka, a pattern matches only the topics that the sender of the current heartbeat is
+//!   authorized to see. The join of a classic member resolves no patterns.
+//! - Resolving blocks all groups of the broker, and a member can send a new pattern with every
+//!   heartbeat. After a few new patterns, further ones therefore wait for the next refresh. A
+//!   refresh resolves only a few patterns in each heartbeat.
+//! - The group epoch rises when a subscribed topic is created, deleted, expanded or recreated. The
+//!   group detects this with a hash of the topics, which it stores with the epoch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,25 +28,31 @@ use crate::group::effects::{Cx, Effects};
 use crate::group::record::{ConsumerEpochValue, ConsumerRegexValue, Fact};
 use crate::group::request::Sight;
 
-/// The minimum time between two refreshes. A refresh matches all of a group's subscription patterns against the topics again.
+/// The minimum time between two refreshes. A refresh matches all of a group's subscription patterns
+/// against the topics again.
 const PATTERN_REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// A new subscription pattern is normally matched against the topics at once. After this many new patterns, further ones must wait
-/// for the next refresh, which matches all of the group's patterns again.
+/// A new subscription pattern is normally matched against the topics at once. After this many new
+/// patterns, further ones must wait for the next refresh, which matches all of the group's patterns
+/// again.
 const PATTERNS_RESOLVED_BETWEEN_REFRESHES_MAX: usize = 4;
-/// When a group's subscription patterns are matched against the topics again, each heartbeat handles at most this many of them. All
-/// patterns are still handled soon, because each member sends heartbeats and has at most one pattern.
+/// When a group's subscription patterns are matched against the topics again, each heartbeat
+/// handles at most this many of them. All patterns are still handled soon, because each member
+/// sends heartbeats and has at most one pattern.
 const PATTERNS_RESOLVED_PER_HEARTBEAT_MAX: usize = 4;
 
-/// Tracks the refreshes in which a group's subscription patterns are matched against the topics again. This state is not persisted, so
-/// a refresh is due after the group is loaded from the log.
+/// Tracks the refreshes in which a group's subscription patterns are matched against the topics
+/// again. This state is not persisted, so a refresh is due after the group is loaded from the log.
 #[derive(Clone, Debug)]
 pub(super) struct PatternRefreshState {
-    /// Whether the group's subscription patterns must be matched against the topics again. The flag starts out set. It is set again when
-    /// the topics change, and when a new pattern is waiting to be resolved.
+    /// Whether the group's subscription patterns must be matched against the topics again. The flag
+    /// starts out set. It is set again when the topics change, and when a new pattern is waiting to
+    /// be resolved.
     pub(super) is_due: bool,
-    /// When the last refresh started. If there has been none yet, this is when the group first matched a new pattern against the topics.
+    /// When the last refresh started. If there has been none yet, this is when the group first
+    /// matched a new pattern against the topics.
     last_started_at: Option<MonoMillis>,
-    /// How many new patterns were matched against the topics at once, without waiting for a refresh. Each refresh resets this count.
+    /// How many new patterns were matched against the topics at once, without waiting for a
+    /// refresh. Each refresh resets this count.
     immediately_resolved_count: usize,
     /// The subscription patterns that the current refresh must still match against the topic names.
     waiting: Vec<Arc<str>>,
@@ -59,7 +69,8 @@ impl Default for PatternRefreshState {
     }
 }
 
-/// A subscription pattern that is new to the group. `sight` selects the topics that the subscribing member is authorized to see.
+/// A subscription pattern that is new to the group. `sight` selects the topics that the subscribing
+/// member is authorized to see.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct UnresolvedPattern<'a> {
     pub(super) pattern: &'a Pattern,
@@ -105,9 +116,10 @@ impl ConsumerGroup {
         member.topics.contains(name) || resolved.is_some_and(|value| value.topics.contains(name))
     }
 
-    /// Handles a change of a member's subscription pattern. Drops the `old` pattern if no member uses it any more, and matches the `new`
-    /// pattern against the topics. If `PATTERNS_RESOLVED_BETWEEN_REFRESHES_MAX` new patterns have already been matched since the last
-    /// refresh, this one waits for the next refresh.
+    /// Handles a change of a member's subscription pattern. Drops the `old` pattern if no member
+    /// uses it any more, and matches the `new` pattern against the topics. If
+    /// `PATTERNS_RESOLVED_BETWEEN_REFRESHES_MAX` new patterns have already been matched since the
+    /// last refresh, this one waits for the next refresh.
     pub(super) fn handle_pattern_change(
         &mut self,
         cx: &Cx<'_>,
@@ -131,7 +143,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Deletes the stored list of topics that match `pattern`, if no member subscribes to the pattern.
+    /// Deletes the stored list of topics that match `pattern`, if no member subscribes to the
+    /// pattern.
     pub(super) fn drop_pattern_if_unused(&mut self, pattern: &Arc<str>, fx: &mut Effects) {
         if self.durable_state.resolved_patterns().contains_key(pattern)
             && !self.durable_state.indexed_members().uses_pattern(pattern)
@@ -140,8 +153,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Starts a new group epoch if the ids, names or partition counts of the subscribed topics have changed. If `must` is set, starts one
-    /// in any case.
+    /// Starts a new group epoch if the ids, names or partition counts of the subscribed topics have
+    /// changed. If `must` is set, starts one in any case.
     pub(super) fn bump_epoch_if_needed(&mut self, cx: &Cx<'_>, must: bool, fx: &mut Effects) {
         if !must && !self.are_topics_stale {
             return;
@@ -167,8 +180,9 @@ impl ConsumerGroup {
         self.write_fact(Fact::ConsumerEpoch(Some(value)), fx);
     }
 
-    /// Refreshes the lists of topics that match the group's subscription patterns, if a refresh is due or in progress. One call handles
-    /// at most `PATTERNS_RESOLVED_PER_HEARTBEAT_MAX` patterns. Returns whether any list has changed.
+    /// Refreshes the lists of topics that match the group's subscription patterns, if a refresh is
+    /// due or in progress. One call handles at most `PATTERNS_RESOLVED_PER_HEARTBEAT_MAX` patterns.
+    /// Returns whether any list has changed.
     pub(super) fn refresh_patterns(
         &mut self,
         cx: &Cx<'_>,
@@ -197,8 +211,8 @@ impl ConsumerGroup {
         texts.retain(|text| self.durable_state.indexed_members().uses_pattern(text));
         let mut has_changed = false;
         for text in texts {
-            // A stored pattern can fail to compile if it was stored by another release that accepts more syntax. In that case, keep the
-            // stored list of matching topics.
+            // A stored pattern can fail to compile if it was stored by another release that accepts
+            // more syntax. In that case, keep the stored list of matching topics.
             if let Ok(pattern) = Pattern::new(&text) {
                 has_changed |= self.store_matching_topics(
                     cx,
@@ -241,7 +255,8 @@ impl ConsumerGroup {
         true
     }
 
-    /// A hash of the ids, names and partition counts of the subscribed topics, or 0 if none of them exists.
+    /// A hash of the ids, names and partition counts of the subscribed topics, or 0 if none of them
+    /// exists.
     pub(super) fn topics_hash(&mut self, image: &MetadataImage) -> i64 {
         let hash = self
             .cached_topics_hash
@@ -265,7 +280,8 @@ impl ConsumerGroup {
     }
 }
 
-/// The 64-bit FNV-1a hash. Hashes are stored in the log, so every release must compute the same values.
+/// The 64-bit FNV-1a hash. Hashes are stored in the log, so every release must compute the same
+/// values.
 struct FnvHasher(u64);
 
 impl FnvHasher {
@@ -280,7 +296,8 @@ impl FnvHasher {
     }
 }
 
-/// The names of the topics that match the pattern and that the client may see. As in Kafka, this includes internal topics.
+/// The names of the topics that match the pattern and that the client may see. As in Kafka, this
+/// includes internal topics.
 fn topics_matching(
     pattern: &Pattern,
     image: &MetadataImage,

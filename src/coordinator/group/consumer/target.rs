@@ -1,8 +1,10 @@
-//! Computes the target assignment, which gives each member the partitions that it should eventually own.
+//! Computes the target assignment, which gives each member the partitions that it should eventually
+//! own.
 //!
-//! - After the group epoch has risen, the coordinator computes a new target while it handles a heartbeat or a `JoinGroup` request. It uses
-//!   the assignor that most members ask for.
-//! - Two computations are at least one assignment interval apart. If the operator has not set the interval, a large group waits longer.
+//! - After the group epoch has risen, the coordinator computes a new target while it handles a
+//!   heartbeat or a `JoinGroup` request. It uses the assignor that most members ask for.
+//! - Two computations are at least one assignment interval apart. If the operator has not set the
+//!   interval, a large group waits longer.
 //! - A member's target is written only if it has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +20,8 @@ use crate::group::pace;
 use crate::group::record::{ConsumerTargetEpochValue, Fact};
 
 impl ConsumerGroup {
-    /// Computes the target assignment for the current group epoch. Does nothing if that assignment already exists, or if the assignment
-    /// interval has not passed since the previous computation.
+    /// Computes the target assignment for the current group epoch. Does nothing if that assignment
+    /// already exists, or if the assignment interval has not passed since the previous computation.
     pub(super) fn update_target_assignment(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         if self.durable_state.epoch() <= self.durable_state.target_epoch()
             || self.is_too_soon_to_run_assignor(cx)
@@ -56,24 +58,27 @@ impl ConsumerGroup {
         is_in_interval || is_in_pause
     }
 
-    /// The assignor that most members ask for. If there is a tie or no member asks, the order in the broker's settings decides.
+    /// The assignor that most members ask for. If there is a tie or no member asks, the order in
+    /// the broker's settings decides.
     pub(super) fn preferred_assignor(&self, settings: &ConsumerGroupConfig) -> Assignor {
         let votes = |assignor: Assignor| {
             self.durable_state
                 .indexed_members()
                 .votes_for_assignor(assignor.name())
         };
-        // `max_by_key` returns the last maximum, so iterate in reverse to let the first assignor win.
+        // `max_by_key` returns the last maximum, so iterate in reverse to let the first assignor
+        // win.
         let assignors = settings.assignors.iter().rev().copied();
         let preferred = assignors.max_by_key(|assignor| votes(*assignor));
         preferred.unwrap_or(Assignor::Uniform)
     }
 
-    /// Builds the assignor's input. Also returns the estimated cost of computing the assignment, which `pace::pause_duration_for_work`
-    /// converts to a delay before the next computation.
+    /// Builds the assignor's input. Also returns the estimated cost of computing the assignment,
+    /// which `pace::pause_duration_for_work` converts to a delay before the next computation.
     fn assignor_input_and_cost(&self, image: &MetadataImage) -> (AssignorInput<'_>, usize) {
         let mut subscribers = AssignorInput::default();
-        // Most members have the same subscription, so each distinct subscription is looked up only once.
+        // Most members have the same subscription, so each distinct subscription is looked up only
+        // once.
         let mut seen = BTreeMap::new();
         for (id, member) in self.durable_state.members() {
             let topics = seen.entry((Arc::as_ptr(&member.topics), &member.topics_regex));

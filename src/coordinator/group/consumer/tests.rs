@@ -31,8 +31,9 @@ use crate::group::request::{
 
 type HeartbeatResult = Result<ConsumerHeard, GroupError>;
 
-/// The test fixture: a consumer group with a simulated clock, metadata and log. `replica` only replays the records that `group` writes,
-/// so that tests can compare the replayed state with the live state.
+/// The test fixture: a consumer group with a simulated clock, metadata and log. `replica` only
+/// replays the records that `group` writes, so that tests can compare the replayed state with the
+/// live state.
 struct World {
     image: MetadataImage,
     settings: GroupConfig,
@@ -121,8 +122,8 @@ impl World {
         [(self.topic_id(topic), indexes.collect())].into()
     }
 
-    /// Calls `act` on the group, and replays the records that it writes on `replica`, the second copy of the group.
-    /// Also adds the records to `log`, except for a classic group's records.
+    /// Calls `act` on the group, and replays the records that it writes on `replica`, the second
+    /// copy of the group. Also adds the records to `log`, except for a classic group's records.
     fn run_on_group<T>(
         &mut self,
         act: impl FnOnce(&mut ConsumerGroup, &Cx<'_>, &mut Effects) -> T,

@@ -1,5 +1,5 @@
-//! Estimates each group's memory use, and how much a request would add to it. The sizes come from running totals, so computing them
-//! needs no scan of members or offsets.
+//! Estimates each group's memory use, and how much a request would add to it. The sizes come from
+//! running totals, so computing them needs no scan of members or offsets.
 
 use std::collections::BTreeSet;
 
@@ -28,8 +28,8 @@ pub(crate) struct GroupSizeAndState {
     pub(crate) is_share: bool,
 }
 
-/// The estimated bytes of memory that a request would add. `group` is set if it would create a group, and `member` if it would add a
-/// member.
+/// The estimated bytes of memory that a request would add. `group` is set if it would create a
+/// group, and `member` if it would add a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EstimatedMemoryGrowth {
     pub(crate) group: Option<usize>,
@@ -37,7 +37,8 @@ pub(crate) struct EstimatedMemoryGrowth {
 }
 
 impl GroupKind {
-    /// Whether a joining member is already in the group. This includes a static member that returns under a new member id.
+    /// Whether a joining member is already in the group. This includes a static member that returns
+    /// under a new member id.
     fn contains_member(&self, member: &MemberId, instance: Option<&InstanceId>) -> bool {
         match self {
             Self::Classic(group) => group.contains_member(member, instance),
@@ -69,7 +70,8 @@ impl Groups {
         };
         let has_had_members = member_count > 0 || epoch > 0;
         let table_bytes = heap::MEMBER_TABLES_BYTES * usize::from(has_had_members);
-        // Ignore `members_changed_at` if the group never had members, because it may then be just the time when the group was loaded.
+        // Ignore `members_changed_at` if the group never had members, because it may then be just
+        // the time when the group was loaded.
         let changed_at = group.members_changed_at.filter(|_| has_had_members);
         Some(GroupSizeAndState {
             bytes: heap::GROUP_BYTES + id.as_str().len() + table_bytes + offset_bytes,
@@ -86,7 +88,8 @@ impl Groups {
         })
     }
 
-    /// Estimates the memory of the group and the member that the request would create if it succeeded.
+    /// Estimates the memory of the group and the member that the request would create if it
+    /// succeeded.
     pub(crate) fn estimate_memory_growth(&self, request: &Request) -> EstimatedMemoryGrowth {
         let (id, joiner) = match request {
             Request::Join(it) => (&it.group, Some((&it.member, it.instance.as_ref()))),

@@ -1,5 +1,5 @@
-//! Restores the groups' positions (committed offsets, or the progress of share groups) when a topic is restored from a backup
-//! (decision 0047).
+//! Restores the groups' positions (committed offsets, or the progress of share groups) when a topic
+//! is restored from a backup (decision 0047).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,8 +41,9 @@ impl Group {
 }
 
 impl Groups {
-    /// Returns each group's committed offsets in the topic, or for a share group its delivery progress. Offsets are stored by topic name,
-    /// and `names` lists all names under which this topic's offsets may be stored.
+    /// Returns each group's committed offsets in the topic, or for a share group its delivery
+    /// progress. Offsets are stored by topic name, and `names` lists all names under which this
+    /// topic's offsets may be stored.
     pub(in crate::group) fn positions_in(
         &self,
         topic: TopicId,
@@ -66,11 +67,13 @@ impl Groups {
         restore: &RestorePositions,
         fx: &mut Effects,
     ) -> Result<Vec<PartitionIndex>, GroupError> {
-        // If the topic is unknown, return a retriable error, because this broker's metadata may be behind.
+        // If the topic is unknown, return a retriable error, because this broker's metadata may be
+        // behind.
         let topic = cx.image.topics().by_id(restore.topic);
         let topic = topic.ok_or(GroupError::NotAvailable)?;
-        // If any of the group's offsets for this topic is still being replicated, make the caller retry. The caller takes a successful
-        // response as final and opens the topic to clients, so the response must not depend on a record that may yet be lost.
+        // If any of the group's offsets for this topic is still being replicated, make the caller
+        // retry. The caller takes a successful response as final and opens the topic to clients, so
+        // the response must not depend on a record that may yet be lost.
         if self.has_in_flight_offsets_in_topic(&restore.group, topic.name()) {
             return Err(GroupError::NotAvailable);
         }
@@ -80,7 +83,8 @@ impl Groups {
                 Position::Committed(offset, metadata) => {
                     let value = OffsetValue {
                         offset: offset.get(),
-                        // Omit the leader epoch, because consumers would validate the epoch against a log that is not fully restored yet.
+                        // Omit the leader epoch, because consumers would validate the epoch against
+                        // a log that is not fully restored yet.
                         leader_epoch: -1,
                         metadata: metadata.clone(),
                         committed_at: cx.wall,
@@ -113,8 +117,8 @@ impl Groups {
         group.is_some_and(|it| it.offsets.has_in_flight_for_topic(topic))
     }
 
-    /// Writes `value` as the group's offset in the partition, and returns `None`. If the group already has an offset there, writes
-    /// nothing and returns the existing offset.
+    /// Writes `value` as the group's offset in the partition, and returns `None`. If the group
+    /// already has an offset there, writes nothing and returns the existing offset.
     fn restore_offset_if_absent(
         &mut self,
         image: &MetadataImage,
@@ -142,8 +146,9 @@ impl Groups {
     }
 }
 
-/// Makes a consumer retry its `OffsetFetch` while a restore from a backup has yet to bring back the committed offset or the records.
-/// Otherwise the consumer would find no offset, or an offset beyond the log's end, and apply `auto.offset.reset`.
+/// Makes a consumer retry its `OffsetFetch` while a restore from a backup has yet to bring back the
+/// committed offset or the records. Otherwise the consumer would find no offset, or an offset
+/// beyond the log's end, and apply `auto.offset.reset`.
 pub(super) fn defer_fetch_during_restore(
     image: &MetadataImage,
     offsets: &mut [FetchedOffset],
@@ -157,7 +162,8 @@ pub(super) fn defer_fetch_during_restore(
         if !awaits_records && !image.awaits_positions(topic.id()) {
             continue;
         }
-        // Only a client that asks for stable offsets understands the per-partition error `UNSTABLE_OFFSET_COMMIT`.
+        // Only a client that asks for stable offsets understands the per-partition error
+        // `UNSTABLE_OFFSET_COMMIT`.
         if !require_stable {
             return Err(GroupError::LoadInProgress);
         }

@@ -1,14 +1,15 @@
-//! Background work on all groups of a partition, divided into short *steps* so that it does not block requests.
+//! Background work on all groups of a partition, divided into short *steps* so that it does not
+//! block requests.
 //!
 //! A *pass* visits every group and does the following:
 //!
 //! - If the cluster is a standby, it removes the group's members.
-//! - It removes the offsets of deleted topics. If a topic can still be restored, it moves the offsets to a placeholder topic name
-//!   instead, and moves them back after a restore.
+//! - It removes the offsets of deleted topics. If a topic can still be restored, it moves the
+//!   offsets to a placeholder topic name instead, and moves them back after a restore.
 //! - Once in each `offsets.retention.check.interval.ms`, it also expires offsets.
 //!
-//! Responses do not depend on how many offsets the pass has moved. An offset fetch finds an offset under either name, and a write
-//! first moves the few offsets that it would conflict with.
+//! Responses do not depend on how many offsets the pass has moved. An offset fetch finds an offset
+//! under either name, and a write first moves the few offsets that it would conflict with.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -27,23 +28,29 @@ use crate::group::offsets::{CommittedOffsetEntry, InFlightRecord};
 use crate::group::record::Fact;
 use crate::group::request::{Request, TopicPartition};
 
-/// How many committed offsets one step of the background scan may visit. A group without offsets counts as one offset.
+/// How many committed offsets one step of the background scan may visit. A group without offsets
+/// counts as one offset.
 const OFFSETS_PER_SCAN_STEP: usize = 256;
-/// How many offsets one step of the background scan may visit right after an event such as a partition load or a metadata change.
-/// This is less than `OFFSETS_PER_SCAN_STEP`, because all partitions of the coordinator may then scan at the same moment.
+/// How many offsets one step of the background scan may visit right after an event such as a
+/// partition load or a metadata change. This is less than `OFFSETS_PER_SCAN_STEP`, because all
+/// partitions of the coordinator may then scan at the same moment.
 const OFFSETS_PER_SHORT_SCAN_STEP: usize = 32;
-/// In the work budget of the background scan, removing one member counts as visiting this many offsets.
+/// In the work budget of the background scan, removing one member counts as visiting this many
+/// offsets.
 const MEMBER_REMOVAL_COST: usize = 8;
 
-/// The progress and the schedule of the background passes over all groups, which move and expire offsets.
+/// The progress and the schedule of the background passes over all groups, which move and expire
+/// offsets.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BackgroundScan {
     /// When the next pass that expires offsets is due.
     pub(super) next_sweep: Option<MonoMillis>,
-    /// Whether another pass over the groups is needed. If a pass is running, the new one starts after it. Restarting the running pass
-    /// instead could keep the last groups from ever being visited.
+    /// Whether another pass over the groups is needed. If a pass is running, the new one starts
+    /// after it. Restarting the running pass instead could keep the last groups from ever being
+    /// visited.
     pub(super) is_wanted: bool,
-    /// The names of deleted topics whose deletion is not recorded in the metadata. The scan must still remove their committed offsets.
+    /// The names of deleted topics whose deletion is not recorded in the metadata. The scan must
+    /// still remove their committed offsets.
     pub(super) dropped: BTreeSet<Arc<str>>,
     pass: Option<ScanPass>,
     expiry_log: ExpiryLogBuffer,
@@ -52,12 +59,13 @@ pub(super) struct BackgroundScan {
 #[derive(Clone, Debug)]
 struct ScanPass {
     expires_offsets: bool,
-    /// The names of deleted topics that were in `BackgroundScan::dropped` when this pass began. When the pass ends, only these names are
-    /// removed from that set.
+    /// The names of deleted topics that were in `BackgroundScan::dropped` when this pass began.
+    /// When the pass ends, only these names are removed from that set.
     dropped: BTreeSet<Arc<str>>,
     /// The last group that the pass has finished.
     last_finished: Option<GroupId>,
-    /// If the pass has stopped in the middle of a group's offsets, this is the position at which it resumes.
+    /// If the pass has stopped in the middle of a group's offsets, this is the position at which it
+    /// resumes.
     unfinished_group: Option<OffsetScanCursor>,
 }
 
@@ -67,20 +75,22 @@ struct OffsetScanCursor {
     id: GroupId,
     /// The key of the last offset that was visited.
     after: Option<TopicPartition>,
-    /// The group's subscriptions, cached from an earlier step of the scan because they are costly to compute. The cache may be stale,
-    /// so the subscriptions must be computed again before an offset is expired.
+    /// The group's subscriptions, cached from an earlier step of the scan because they are costly
+    /// to compute. The cache may be stale, so the subscriptions must be computed again before an
+    /// offset is expired.
     cached_subscriptions: Option<Subscriptions>,
 }
 
-/// The topics that a group's members subscribe to. A topic that matches one of `patterns` counts as subscribed, even if the group has not
-/// discovered that topic yet.
+/// The topics that a group's members subscribe to. A topic that matches one of `patterns` counts as
+/// subscribed, even if the group has not discovered that topic yet.
 #[derive(Clone, Debug)]
 struct Subscriptions {
     subscribed: Subscribed,
     patterns: Vec<Pattern>,
 }
 
-/// The context for one short step of a background pass over the groups. `budget` is the number of offsets that it may still visit.
+/// The context for one short step of a background pass over the groups. `budget` is the number of
+/// offsets that it may still visit.
 struct ScanStep<'a> {
     cx: &'a Cx<'a>,
     resolver: TopicResolver<'a>,
@@ -96,7 +106,8 @@ impl BackgroundScan {
         has_work.then_some(MonoMillis::ZERO).or(self.next_sweep)
     }
 
-    /// Removes the unfinished pass over the groups from `self` and returns it. If there is none, returns a new pass if one is due.
+    /// Removes the unfinished pass over the groups from `self` and returns it. If there is none,
+    /// returns a new pass if one is due.
     fn take_pass(&mut self, now: MonoMillis) -> Option<ScanPass> {
         if self.pass.is_some() {
             return self.pass.take();
@@ -138,13 +149,15 @@ impl Subscriptions {
 }
 
 impl Groups {
-    /// Runs one bounded step of the background scan over the groups' committed offsets. The scan removes expired offsets, and moves the
-    /// offsets of deleted or restored topics to other record keys. Does nothing if no scan is running or due.
+    /// Runs one bounded step of the background scan over the groups' committed offsets. The scan
+    /// removes expired offsets, and moves the offsets of deleted or restored topics to other record
+    /// keys. Does nothing if no scan is running or due.
     pub fn sweep(&mut self, cx: &Cx<'_>) -> Outcomes {
         self.run_scan_step(cx, OFFSETS_PER_SCAN_STEP)
     }
 
-    /// Runs one step of the background scan that moves and expires offsets. The step is shorter than that of `sweep`.
+    /// Runs one step of the background scan that moves and expires offsets. The step is shorter
+    /// than that of `sweep`.
     pub(in crate::group) fn sweep_briefly(&mut self, cx: &Cx<'_>) -> Outcomes {
         self.run_scan_step(cx, OFFSETS_PER_SHORT_SCAN_STEP)
     }
@@ -154,15 +167,16 @@ impl Groups {
         self.scan.is_wanted
     }
 
-    /// Takes the collected report of expired offsets as a log message. While a pass over the groups is running, returns `None` until the
-    /// report is full, unless `is_last_call` is set.
+    /// Takes the collected report of expired offsets as a log message. While a pass over the groups
+    /// is running, returns `None` until the report is full, unless `is_last_call` is set.
     pub(crate) fn take_expiry_log_message(&mut self, is_last_call: bool) -> Option<String> {
         let is_time = is_last_call || self.scan.pass.is_none() || self.scan.expiry_log.is_full();
         is_time.then(|| self.scan.expiry_log.take_message())?
     }
 
-    /// When a topic is deleted or restored, a background pass moves its offsets to different record keys. This method immediately moves
-    /// the offsets that `request` affects. Otherwise the request could overwrite or miss an offset that the pass has not reached yet.
+    /// When a topic is deleted or restored, a background pass moves its offsets to different record
+    /// keys. This method immediately moves the offsets that `request` affects. Otherwise the
+    /// request could overwrite or miss an offset that the pass has not reached yet.
     pub(in crate::group) fn relocate_for_request(
         &mut self,
         cx: &Cx<'_>,
@@ -217,8 +231,8 @@ impl Groups {
         outcomes
     }
 
-    /// Runs one step of the background pass over all groups. The step resumes the unfinished group if there is one, and otherwise starts
-    /// the next group. Returns `false` if no group is left.
+    /// Runs one step of the background pass over all groups. The step resumes the unfinished group
+    /// if there is one, and otherwise starts the next group. Returns `false` if no group is left.
     fn visit_next_group(
         &mut self,
         cx: &Cx<'_>,
@@ -276,7 +290,8 @@ impl ScanStep<'_> {
         *self.budget = self.budget.saturating_sub(cost.max(1));
     }
 
-    /// If the cluster is a standby, removes as many of the group's members as the work budget allows. Returns whether budget is left.
+    /// If the cluster is a standby, removes as many of the group's members as the work budget
+    /// allows. Returns whether budget is left.
     fn remove_members_if_standby(&mut self, id: &GroupId, group: &mut Group) -> bool {
         let is_standby = self.cx.image.mirrors().standby().is_some();
         while is_standby && group.kind.has_members() && *self.budget > 0 {
@@ -291,8 +306,8 @@ impl ScanStep<'_> {
                     "all members were removed, because the cluster is a standby"
                 ));
             }
-            // Set `members_changed_at` now, because the expiry check that follows needs it. The shard would set it only later, when it
-            // writes the records.
+            // Set `members_changed_at` now, because the expiry check that follows needs it. The
+            // shard would set it only later, when it writes the records.
             group.members_changed_at = Some(self.cx.wall);
             self.outcomes.push((id.clone(), fx));
             self.spend_budget(MEMBER_REMOVAL_COST);
@@ -300,10 +315,12 @@ impl ScanStep<'_> {
         *self.budget > 0
     }
 
-    /// Scans as many of the group's offsets as the work budget allows, and returns whether it has reached the last one.
+    /// Scans as many of the group's offsets as the work budget allows, and returns whether it has
+    /// reached the last one.
     ///
-    /// An offset whose topic was deleted or restored is moved to a new key, or removed. If `expires_offsets` is set, expired offsets are
-    /// deleted, and so is a classic or consumer group that is left without members and offsets.
+    /// An offset whose topic was deleted or restored is moved to a new key, or removed. If
+    /// `expires_offsets` is set, expired offsets are deleted, and so is a classic or consumer group
+    /// that is left without members and offsets.
     fn scan_offsets(&mut self, cursor: &mut OffsetScanCursor, group: &mut Group) -> bool {
         debug_assert!(*self.budget > 0);
         let id = cursor.id.clone();
@@ -420,8 +437,9 @@ impl ScanStep<'_> {
 }
 
 impl Group {
-    /// A committed offset's record key contains a topic name, which can change when the topic is deleted or restored. If the key `of`
-    /// is outdated, moves its offset to the correct key. Removes the offset if the topic is permanently deleted.
+    /// A committed offset's record key contains a topic name, which can change when the topic is
+    /// deleted or restored. If the key `of` is outdated, moves its offset to the correct key.
+    /// Removes the offset if the topic is permanently deleted.
     fn move_offset_to_correct_key(
         &mut self,
         id: &GroupId,
@@ -435,8 +453,9 @@ impl Group {
         self.write_records_in_one_batch(id, facts, outcomes);
     }
 
-    /// Adds the records for `facts` to `outcomes` as one entry, so that they are appended in the same batch. Offset records are marked as
-    /// in flight at once, so that the code that expires offsets or moves them to another record key sees them before they are committed.
+    /// Adds the records for `facts` to `outcomes` as one entry, so that they are appended in the
+    /// same batch. Offset records are marked as in flight at once, so that the code that expires
+    /// offsets or moves them to another record key sees them before they are committed.
     fn write_records_in_one_batch(
         &mut self,
         id: &GroupId,

@@ -31,10 +31,11 @@ struct World {
     settings: GroupConfig,
     image: MetadataImage,
     actions: Vec<Action>,
-    /// The non-transactional batches that the shard has asked to append and that are not in `log` yet, in order.
+    /// The non-transactional batches that the shard has asked to append and that are not in `log`
+    /// yet, in order.
     wanted: Vec<(BatchId, Vec<Record>)>,
-    /// The ids of the transactional batches and markers that the shard has asked to append. They never enter `log`, which cannot
-    /// represent them.
+    /// The ids of the transactional batches and markers that the shard has asked to append. They
+    /// never enter `log`, which cannot represent them.
     transactional_batches: Vec<BatchId>,
     answers: BTreeMap<AskId, Response>,
     notes: Vec<String>,
@@ -126,8 +127,8 @@ impl World {
         self.handle_event(Event::Committed(end));
     }
 
-    /// Appends and commits the shard's non-transactional batches. While a deadline is due, sends the shard an `Event::Tick` and
-    /// repeats. Does not advance the clock.
+    /// Appends and commits the shard's non-transactional batches. While a deadline is due, sends
+    /// the shard an `Event::Tick` and repeats. Does not advance the clock.
     fn run_until_idle(&mut self) {
         loop {
             self.append_batches();
@@ -207,7 +208,8 @@ fn fetch_request(group: &str, require_stable: bool) -> Request {
     })
 }
 
-/// Builds the first `JoinGroup` of a client that predates KIP-394. Such a client is admitted without a `MEMBER_ID_REQUIRED` round trip.
+/// Builds the first `JoinGroup` of a client that predates KIP-394. Such a client is admitted
+/// without a `MEMBER_ID_REQUIRED` round trip.
 fn join_request(group: &str) -> Join {
     Join {
         group: group.into(),
@@ -235,7 +237,8 @@ fn is_commit_accepted(response: Option<&Response>) -> bool {
     matches!(response, Some(Response::CommitOffsets(Ok(all))) if all.iter().all(Result::is_ok))
 }
 
-/// Invariant C2: an offset commit is acknowledged, and becomes visible to fetches, only once its record is committed in the log.
+/// Invariant C2: an offset commit is acknowledged, and becomes visible to fetches, only once its
+/// record is committed in the log.
 #[test]
 fn an_offset_is_acknowledged_and_visible_once_its_record_is_committed() {
     let mut world = World::new();
@@ -264,8 +267,8 @@ fn requests_during_an_append_share_the_next_batch() {
     assert_eq!(sizes, [1, 2]);
 }
 
-/// The high watermark may pass a batch before the shard learns the batch's end offset. The shard then treats the batch as committed
-/// at the next `Committed` event.
+/// The high watermark may pass a batch before the shard learns the batch's end offset. The shard
+/// then treats the batch as committed at the next `Committed` event.
 #[test]
 fn the_high_watermark_may_arrive_before_the_append_result() {
     let mut world = World::new();
@@ -367,7 +370,8 @@ fn old_offsets_expire_and_their_empty_group_is_deleted() {
     assert_eq!(world.shard.group_count(), 0);
 }
 
-/// KAFKA-8069: a failover does not change the age of offsets, so old offsets expire on time and new offsets stay.
+/// KAFKA-8069: a failover does not change the age of offsets, so old offsets expire on time and new
+/// offsets stay.
 #[test]
 fn the_age_of_offsets_survives_a_failover() {
     let mut world = World::new();
@@ -424,8 +428,9 @@ fn writes_are_rejected_while_too_many_records_are_uncommitted() {
     assert!(is_commit_accepted(world.answers.get(&ask)));
 }
 
-/// Classic heartbeats are accepted even while the shard refuses writes because too many records are uncommitted. A classic heartbeat
-/// writes nothing, and refusing it would make the member's session expire.
+/// Classic heartbeats are accepted even while the shard refuses writes because too many records are
+/// uncommitted. A classic heartbeat writes nothing, and refusing it would make the member's session
+/// expire.
 #[test]
 fn heartbeats_are_accepted_while_writes_are_rejected() {
     let mut world = World::new();
@@ -454,7 +459,8 @@ fn heartbeats_are_accepted_while_writes_are_rejected() {
     ));
 }
 
-/// A fetch of stable offsets waits only for earlier commits, not for commits that arrive during its wait.
+/// A fetch of stable offsets waits only for earlier commits, not for commits that arrive during its
+/// wait.
 #[test]
 fn an_offset_fetch_with_require_stable_does_not_wait_for_later_commits() {
     let mut world = World::new();
@@ -471,8 +477,8 @@ fn an_offset_fetch_with_require_stable_does_not_wait_for_later_commits() {
     assert_eq!(committed.map(|it| it.offset), Some(7));
 }
 
-/// The shard must refuse an oversized request itself. Otherwise the log would refuse the request's batch, and all groups of the shard
-/// would have to be reloaded.
+/// The shard must refuse an oversized request itself. Otherwise the log would refuse the request's
+/// batch, and all groups of the shard would have to be reloaded.
 #[test]
 fn an_oversized_request_is_rejected_before_anything_is_written() {
     let mut world = World::new();
@@ -574,7 +580,8 @@ fn a_session_timeout_out_of_bounds_is_refused() {
     }
 }
 
-/// Each tick checks only a limited number of offsets for expiry, so that requests can be served between the ticks.
+/// Each tick checks only a limited number of offsets for expiry, so that requests can be served
+/// between the ticks.
 #[test]
 fn offset_expiry_is_spread_over_several_ticks() {
     let mut world = World::new();
@@ -617,7 +624,8 @@ fn the_reasons_for_joins_and_removals_are_logged() {
     );
 }
 
-/// Regression: after an operator had deleted all offsets of a group, deleting the group itself failed because it no longer existed.
+/// Regression: after an operator had deleted all offsets of a group, deleting the group itself
+/// failed because it no longer existed.
 #[test]
 fn a_group_without_offsets_exists_until_deletion_or_the_next_expiry_check() {
     let delete_offsets = || {

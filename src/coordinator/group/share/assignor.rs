@@ -1,5 +1,6 @@
-//! The `simple` assignor for share groups. In each topic, every partition gets a member and every subscriber gets a partition, as
-//! evenly as possible. It tries to let members keep their partitions.
+//! The `simple` assignor for share groups. In each topic, every partition gets a member and every
+//! subscriber gets a partition, as evenly as possible. It tries to let members keep their
+//! partitions.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +8,15 @@ use ottla_metadata::{PartitionIndex, TopicImage};
 
 use crate::group::request::Partitions;
 
-/// Divides one topic among its subscribers. `subscribers` holds their target assignments, which are updated in place.
+/// Divides one topic among its subscribers. `subscribers` holds their target assignments, which are
+/// updated in place.
 pub(super) fn assign_topic(topic: &TopicImage, subscribers: Vec<&mut Partitions>) {
     if subscribers.is_empty() || topic.partition_count() == 0 {
         return;
     }
-    // If there are more members than partitions, give each member one partition. Otherwise give each partition one member. In both
-    // cases, the more numerous side is the "items", and the other side is the "bins".
+    // If there are more members than partitions, give each member one partition. Otherwise give
+    // each partition one member. In both cases, the more numerous side is the "items", and the
+    // other side is the "bins".
     let is_crowded = subscribers.len() > topic.partition_count();
     let turn = |a, b| if is_crowded { (a, b) } else { (b, a) };
     let (item_count, bin_count) = turn(subscribers.len(), topic.partition_count());
@@ -39,8 +42,8 @@ pub(super) fn assign_topic(topic: &TopicImage, subscribers: Vec<&mut Partitions>
     }
 }
 
-/// Returns a bin for each item, such that the bins' item counts differ by at most one. `bins` has each item's previous bin, if any. An
-/// item stays in its previous bin if that bin has room.
+/// Returns a bin for each item, such that the bins' item counts differ by at most one. `bins` has
+/// each item's previous bin, if any. An item stays in its previous bin if that bin has room.
 fn distribute_items_evenly(mut bins: Vec<Option<usize>>, bin_count: usize) -> Vec<usize> {
     let share = bins.len() / bin_count;
     let mut extras = bins.len() % bin_count;

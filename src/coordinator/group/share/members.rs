@@ -1,4 +1,5 @@
-//! Handles a share group's membership: joins, heartbeats with their assignments, leaves and session timeouts.
+//! Handles a share group's membership: joins, heartbeats with their assignments, leaves and session
+//! timeouts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -67,13 +68,15 @@ impl ShareGroup {
             fx.note(format_args!("the session of member {id} has timed out"));
             self.remove_member_and_bump_epoch(&id, fx);
         }
-        // The group's record lists all its topics and can be large, so write it only once for all removed members.
+        // The group's record lists all its topics and can be large, so write it only once for all
+        // removed members.
         if self.value.epoch != epoch_before {
             self.write_group_record(fx);
         }
     }
 
-    /// Removes the member with the lowest id. Called repeatedly to empty the group when the cluster is a standby.
+    /// Removes the member with the lowest id. Called repeatedly to empty the group when the cluster
+    /// is a standby.
     pub(in crate::group) fn remove_first_member(&mut self, fx: &mut Effects) {
         if let Some(id) = self.members.keys().next().cloned() {
             self.remove_member(&id, fx);
@@ -140,7 +143,8 @@ impl ShareGroup {
             is_new_epoch = true;
         }
         let target = self.compute_target_assignment(cx, &id, &member);
-        // A changed assignment must come with a higher member epoch. If the member is already at the group epoch, bump the group epoch.
+        // A changed assignment must come with a higher member epoch. If the member is already at
+        // the group epoch, bump the group epoch.
         is_new_epoch |= target != member.assigned && member.epoch == self.value.epoch;
         for topic in target.keys() {
             is_new_epoch |= self.add_topic_if_new(cx.image, *topic);
@@ -190,7 +194,8 @@ impl ShareGroup {
         self.write_group_record(fx);
     }
 
-    /// Removes the member and raises the group epoch in memory. The caller must then call `write_group_record` to persist the epoch.
+    /// Removes the member and raises the group epoch in memory. The caller must then call
+    /// `write_group_record` to persist the epoch.
     fn remove_member_and_bump_epoch(&mut self, id: &MemberId, fx: &mut Effects) {
         self.sessions.cancel(id);
         self.target_assignment.remove_member(id);

@@ -1,4 +1,5 @@
-//! The requests and responses for share groups, and the contents of the log records that the coordinator writes for them.
+//! The requests and responses for share groups, and the contents of the log records that the
+//! coordinator writes for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,14 +13,15 @@ use crate::share::{Progress, Stored, Supplement};
 /// The encoded size of one `Span`, which is a range of offsets with the same delivery state.
 const ENCODED_OFFSET_RANGE_BYTES: usize = 10;
 
-/// A partition that a share group consumes. The topic is identified by id, so the group keeps its progress if the topic is deleted and
-/// then restored, even under another name.
+/// A partition that a share group consumes. The topic is identified by id, so the group keeps its
+/// progress if the topic is deleted and then restored, even under another name.
 pub type SharePartition = (TopicId, PartitionIndex);
 
 /// A share group's stored delivery progress in every partition of its topics.
 pub type ShareOffsets = BTreeMap<SharePartition, Stored>;
 
-/// A `ShareGroupHeartbeat` request. A field that is `None` has not changed since the member's last heartbeat.
+/// A `ShareGroupHeartbeat` request. A field that is `None` has not changed since the member's last
+/// heartbeat.
 #[derive(Clone, Debug)]
 pub struct ShareHeartbeat {
     pub group: GroupId,
@@ -43,28 +45,33 @@ pub struct ShareDescribed {
     pub members: BTreeMap<MemberId, ShareMember>,
 }
 
-/// A request for a share group's progress in all its partitions. The response is a [`ShareOffsets`].
+/// A request for a share group's progress in all its partitions. The response is a
+/// [`ShareOffsets`].
 #[derive(Clone, Debug)]
 pub struct FetchShareOffsets(pub GroupId);
 
-/// Sets a share group's start offsets. A `None` in `starts` clears the partition's progress, so `share.auto.offset.reset` applies.
+/// Sets a share group's start offsets. A `None` in `starts` clears the partition's progress, so
+/// `share.auto.offset.reset` applies.
 #[derive(Clone, Debug)]
 pub struct AlterShareOffsets {
     pub group: GroupId,
     pub starts: BTreeMap<SharePartition, Option<i64>>,
-    /// The share group's full progress in each partition, as copied by a mirror from its source cluster. Each of these partitions must
-    /// also be listed in `starts`, but the copied progress overrides that start offset.
+    /// The share group's full progress in each partition, as copied by a mirror from its source
+    /// cluster. Each of these partitions must also be listed in `starts`, but the copied progress
+    /// overrides that start offset.
     pub copies: BTreeMap<SharePartition, Progress>,
 }
 
-/// A request to delete a share group's progress in `topics`. The response lists the requested topics that the group had used.
+/// A request to delete a share group's progress in `topics`. The response lists the requested
+/// topics that the group had used.
 #[derive(Clone, Debug)]
 pub struct DeleteShareOffsets {
     pub group: GroupId,
     pub topics: BTreeSet<TopicId>,
 }
 
-/// A request with which a partition's leader loads or saves a group's progress. Only the response to a load contains the progress.
+/// A request with which a partition's leader loads or saves a group's progress. Only the response
+/// to a load contains the progress.
 #[derive(Clone, Debug)]
 pub struct StoreShare {
     pub group: GroupId,
@@ -72,7 +79,8 @@ pub struct StoreShare {
     pub state: Stored,
 }
 
-/// The new value of one part of a share group's state, as one log record stores it. `None` is a tombstone.
+/// The new value of one part of a share group's state, as one log record stores it. `None` is a
+/// tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareFact {
     Group(Option<ShareGroupValue>),
@@ -85,9 +93,10 @@ pub enum ShareFact {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareGroupValue {
     pub epoch: i32,
-    /// The topics in which the group may have progress, each with the number of partitions that it had when the group first used it. By
-    /// default, partitions that were added later are consumed from their first record. If a topic was created after a member had subscribed
-    /// to it, the number is 0, so that this applies to all its partitions.
+    /// The topics in which the group may have progress, each with the number of partitions that it
+    /// had when the group first used it. By default, partitions that were added later are consumed
+    /// from their first record. If a topic was created after a member had subscribed to it, the
+    /// number is 0, so that this applies to all its partitions.
     pub topics: BTreeMap<TopicId, i32>,
 }
 
@@ -95,8 +104,8 @@ pub struct ShareGroupValue {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareMember {
     pub epoch: i32,
-    /// The member's epoch before it was given `epoch`. A heartbeat with this older epoch is still accepted, because the response that
-    /// carried the new epoch may have been lost.
+    /// The member's epoch before it was given `epoch`. A heartbeat with this older epoch is still
+    /// accepted, because the response that carried the new epoch may have been lost.
     pub previous_epoch: i32,
     pub rack: Option<Arc<str>>,
     pub client: Client,
@@ -118,8 +127,8 @@ impl ShareHeartbeat {
 impl AlterShareOffsets {
     pub(in crate::group) fn bytes(&self) -> usize {
         let spans: usize = self.copies.values().map(|it| it.spans.len()).sum();
-        // Count an extra record for each partition whose progress is copied from another cluster. Its delivery statistics may need a record
-        // of their own (a `Supplement`).
+        // Count an extra record for each partition whose progress is copied from another cluster.
+        // Its delivery statistics may need a record of their own (a `Supplement`).
         let records = self.starts.len() + self.copies.len();
         records * (RECORD_OVERHEAD_BYTES + self.group.as_str().len())
             + ENCODED_OFFSET_RANGE_BYTES * spans
@@ -137,8 +146,9 @@ impl Stored {
 }
 
 impl ShareFact {
-    /// Whether replaying this record proves that its share group exists. False for tombstones. Also false for `Supplement` records,
-    /// because an older release does not know those records and leaves them behind when it deletes a group.
+    /// Whether replaying this record proves that its share group exists. False for tombstones. Also
+    /// false for `Supplement` records, because an older release does not know those records and
+    /// leaves them behind when it deletes a group.
     pub(in crate::group) fn is_set(&self) -> bool {
         !matches!(
             self,

@@ -1,4 +1,5 @@
-//! Stores a share group's delivery progress. Partition leaders load and save the progress, and operators read, reset and delete it.
+//! Stores a share group's delivery progress. Partition leaders load and save the progress, and
+//! operators read, reset and delete it.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +15,8 @@ use crate::group::names::GroupId;
 use crate::share::{Progress, SnapshotWithDelta, Stored};
 
 impl ShareGroup {
-    /// Adds a topic to the group's topics, and returns whether it is new. If so, the caller must call `write_group_record`.
+    /// Adds a topic to the group's topics, and returns whether it is new. If so, the caller must
+    /// call `write_group_record`.
     pub(super) fn add_topic_if_new(&mut self, image: &MetadataImage, id: TopicId) -> bool {
         let is_new = !self.value.topics.contains_key(&id);
         if is_new {
@@ -27,9 +29,10 @@ impl ShareGroup {
         is_new
     }
 
-    /// Adds the topics that were created after a member subscribed to them. Each is recorded as having had 0 partitions. All its partitions
-    /// then count as added later, so the group consumes them from their first record.
-    /// Returns whether a topic was added. If so, the caller must call `write_group_record`.
+    /// Adds the topics that were created after a member subscribed to them. Each is recorded as
+    /// having had 0 partitions. All its partitions then count as added later, so the group consumes
+    /// them from their first record. Returns whether a topic was added. If so, the caller must call
+    /// `write_group_record`.
     pub(super) fn add_newly_created_topics(&mut self, image: &MetadataImage) -> bool {
         let count_before = self.value.topics.len();
         let names = self.subscribed.keys();
@@ -39,8 +42,9 @@ impl ShareGroup {
         self.value.topics.len() > count_before
     }
 
-    /// The group's stored state in a partition, or `None` if the group does not use the topic. If nothing is stored, and the partition
-    /// was created after the group began to use the topic, the progress starts at offset 0.
+    /// The group's stored state in a partition, or `None` if the group does not use the topic. If
+    /// nothing is stored, and the partition was created after the group began to use the topic, the
+    /// progress starts at offset 0.
     pub(in crate::group) fn stored(&self, of: SharePartition) -> Option<Stored> {
         let is_added = of.1.get() >= *self.value.topics.get(&of.0)?;
         let initial = || Stored {
@@ -92,9 +96,10 @@ impl ShareGroup {
         }
     }
 
-    /// After a downgrade of the feature level, rewrites the progress of each partition that has an incremental `Supplement` record as a
-    /// full snapshot. An older release would ignore the supplements (invariant C5). Each partition gets its own entry in `outcomes`,
-    /// because the snapshots together may not fit in one batch.
+    /// After a downgrade of the feature level, rewrites the progress of each partition that has an
+    /// incremental `Supplement` record as a full snapshot. An older release would ignore the
+    /// supplements (invariant C5). Each partition gets its own entry in `outcomes`, because the
+    /// snapshots together may not fit in one batch.
     pub(in crate::group) fn snapshot_after_downgrade(
         &mut self,
         image: &MetadataImage,
@@ -113,7 +118,8 @@ impl ShareGroup {
         }
     }
 
-    /// Returns the tombstones that delete the group's progress in the topics for which `should_delete` is true.
+    /// Returns the tombstones that delete the group's progress in the topics for which
+    /// `should_delete` is true.
     pub(super) fn partition_tombstones(
         &self,
         should_delete: &dyn Fn(TopicId) -> bool,
@@ -146,7 +152,8 @@ impl ShareGroup {
         offsets
     }
 
-    /// The group's start offset in each partition in which it has progress, sorted by topic name and partition.
+    /// The group's start offset in each partition in which it has progress, sorted by topic name
+    /// and partition.
     pub(in crate::group) fn start_offsets(
         &self,
         image: &MetadataImage,
@@ -184,10 +191,11 @@ impl ShareGroup {
         Ok(())
     }
 
-    /// Stores `progress` from a backup, and returns `None`. If the group already has progress in the partition, stores nothing and
-    /// returns the existing start offset.
+    /// Stores `progress` from a backup, and returns `None`. If the group already has progress in
+    /// the partition, stores nothing and returns the existing start offset.
     ///
-    /// The group need not be empty, because partition leaders do not load share progress while the topic is being restored.
+    /// The group need not be empty, because partition leaders do not load share progress while the
+    /// topic is being restored.
     pub(in crate::group) fn restore(
         &mut self,
         image: &MetadataImage,
@@ -211,7 +219,8 @@ impl ShareGroup {
         None
     }
 
-    /// Removes the group's topics for which `should_delete` is true, with their progress. Returns the removed topics.
+    /// Removes the group's topics for which `should_delete` is true, with their progress. Returns
+    /// the removed topics.
     pub(in crate::group) fn delete_progress(
         &mut self,
         should_delete: &dyn Fn(TopicId) -> bool,
@@ -234,7 +243,8 @@ impl ShareGroup {
         topics
     }
 
-    /// Deletes the group's progress in permanently deleted topics. Unlike committed offsets, share progress does not expire with age.
+    /// Deletes the group's progress in permanently deleted topics. Unlike committed offsets, share
+    /// progress does not expire with age.
     pub(in crate::group) fn sweep(&mut self, image: &MetadataImage, fx: &mut Effects) {
         self.delete_progress(
             &|id| kept::topic_name_for_offset_keys(image, id).is_none(),

@@ -1,8 +1,10 @@
-//! The target assignment of a share group that divides the partitions among its members, instead of giving each member all partitions.
+//! The target assignment of a share group that divides the partitions among its members, instead of
+//! giving each member all partitions.
 //!
-//! A *pass* reassigns every topic. In a small group, one heartbeat completes the pass. In a large group, each heartbeat assigns a few
-//! topics, and a pause separates two passes. A new member gets one provisional partition of each topic that has not been reassigned
-//! yet. This is safe because the members of a share group may consume the same partition.
+//! A *pass* reassigns every topic. In a small group, one heartbeat completes the pass. In a large
+//! group, each heartbeat assigns a few topics, and a pause separates two passes. A new member gets
+//! one provisional partition of each topic that has not been reassigned yet. This is safe because
+//! the members of a share group may consume the same partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,17 +19,19 @@ use crate::group::names::MemberId;
 use crate::group::pace;
 use crate::group::request::Partitions;
 
-/// A share group's target assignment, and the progress of the pass that recomputes it topic by topic. This state is not persisted. A new
-/// coordinator starts from the members' current assignments.
+/// A share group's target assignment, and the progress of the pass that recomputes it topic by
+/// topic. This state is not persisted. A new coordinator starts from the members' current
+/// assignments.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TargetAssignment {
     target: BTreeMap<MemberId, Partitions>,
-    /// False if members or topics may have changed since the last reassignment of all topics began. Another reassignment is then needed.
+    /// False if members or topics may have changed since the last reassignment of all topics began.
+    /// Another reassignment is then needed.
     is_current: bool,
     /// The topics that the running reassignment pass has not assigned yet.
     remaining_topics: Vec<Arc<str>>,
-    /// Reassigning all topics is spread over the members' heartbeats. While it handles one heartbeat, the coordinator assigns at least this
-    /// many topics, or all that remain.
+    /// Reassigning all topics is spread over the members' heartbeats. While it handles one
+    /// heartbeat, the coordinator assigns at least this many topics, or all that remain.
     topics_per_heartbeat_min: usize,
     next_pass_at: MonoMillis,
 }
@@ -47,7 +51,8 @@ impl TargetAssignment {
         self.invalidate();
     }
 
-    /// Reassigns the next few topics, after starting a new pass over all topics if one is due. Called on heartbeats.
+    /// Reassigns the next few topics, after starting a new pass over all topics if one is due.
+    /// Called on heartbeats.
     pub(super) fn reassign_next_topics(
         &mut self,
         cx: &Cx<'_>,
@@ -63,8 +68,9 @@ impl TargetAssignment {
         for id in members.keys() {
             self.target.entry(id.clone()).or_default();
         }
-        // Assign at least `topics / members` topics in this heartbeat, so that all are assigned once each member has sent a heartbeat. The
-        // quotient is recomputed each time, because members may have left since the reassignment began.
+        // Assign at least `topics / members` topics in this heartbeat, so that all are assigned
+        // once each member has sent a heartbeat. The quotient is recomputed each time, because
+        // members may have left since the reassignment began.
         let own_part = topics.keys().len().div_ceil(members.len().max(1));
         let rest = self
             .remaining_topics
@@ -74,7 +80,8 @@ impl TargetAssignment {
             let Some(topic) = cx.image.topics().by_name(&name) else {
                 continue;
             };
-            // `members` and `target` have the same keys, so `zip` pairs each member with its own target.
+            // `members` and `target` have the same keys, so `zip` pairs each member with its own
+            // target.
             let all = members.values().zip(self.target.values_mut());
             let subscribers =
                 all.filter_map(|(member, own)| member.topics.contains(&name).then_some(own));
@@ -103,8 +110,9 @@ impl TargetAssignment {
             .saturating_add(pace::pause_duration_for_work(work, cx.settings));
     }
 
-    /// Updates the member's target assignment to match its subscription, and returns the assignment. If the member has no assignment yet
-    /// for a subscribed topic, it gets one of the topic's partitions to start with, until the topic is next reassigned.
+    /// Updates the member's target assignment to match its subscription, and returns the
+    /// assignment. If the member has no assignment yet for a subscribed topic, it gets one of the
+    /// topic's partitions to start with, until the topic is next reassigned.
     pub(super) fn refresh_member_assignment(
         &mut self,
         image: &MetadataImage,

@@ -1,5 +1,6 @@
-//! Encodes and decodes the records of share groups in `__consumer_offsets` (docs/formats/share-groups.md). These record types are
-//! specific to ottla, and do not exist in Kafka.
+//! Encodes and decodes the records of share groups in `__consumer_offsets`
+//! (docs/formats/share-groups.md). These record types are specific to ottla, and do not exist in
+//! Kafka.
 
 use std::sync::Arc;
 
@@ -22,8 +23,9 @@ const GROUP_RECORD_TYPE: i16 = 31_000;
 const MEMBER_RECORD_TYPE: i16 = 31_001;
 const PARTITION_RECORD_TYPE: i16 = 31_002;
 const PARTITION_DELTA_RECORD_TYPE: i16 = 31_003;
-/// The first version of the `ShareProgress` format that includes the delivery statistics (`Tally`). Full snapshots of a partition's
-/// progress are still written to the log in version 0, so that older releases can read them.
+/// The first version of the `ShareProgress` format that includes the delivery statistics (`Tally`).
+/// Full snapshots of a partition's progress are still written to the log in version 0, so that
+/// older releases can read them.
 const FIRST_VERSION_WITH_STATISTICS: i16 = 1;
 const VALUE_VERSIONS: Versions = Versions { min: 0, max: 0 };
 

@@ -114,7 +114,8 @@ fn tail() -> Tail {
     }
 }
 
-/// Two partitions that were promoted at offset 10, a minute ago, and have five new records at the source.
+/// Two partitions that were promoted at offset 10, a minute ago, and have five new records at the
+/// source.
 fn facts() -> Facts {
     let logs = Logs {
         tail: tail(),

@@ -8,8 +8,9 @@ fn id(node: i32) -> BrokerId {
     BrokerId::from_wire(node).unwrap()
 }
 
-/// The picture after two good seconds and `lasts` milliseconds of a fault. `delay` gets the caller, the addressee, the port and the time
-/// since the fault began, and returns how long the answer takes.
+/// The picture after two good seconds and `lasts` milliseconds of a fault. `delay` gets the caller,
+/// the addressee, the port and the time since the fault began, and returns how long the answer
+/// takes.
 fn picture(count: i32, lasts: i64, delay: impl Fn(i32, i32, Port, i64) -> Option<i64>) -> Picture {
     let mut nodes: BTreeMap<_, _> = (1..=count).map(|it| (it, Links::default())).collect();
     let mut answers = Vec::new();
@@ -218,7 +219,8 @@ fn one_witness_keeps_a_node_sidelined_but_sidelines_nobody() {
     );
 }
 
-/// A node that had just started did not yet call the links to a dead node broken, so it seemed to be the better controller.
+/// A node that had just started did not yet call the links to a dead node broken, so it seemed to
+/// be the better controller.
 #[test]
 fn a_silent_node_counts_for_no_successor() {
     let mut picture = blocked(3, 5000, |from, to, _| from == 3 || to == 3);
@@ -247,7 +249,8 @@ fn silences_sideline_nobody() {
     }
 }
 
-/// One node's view of another, whose calls never arrive and whose quorum port answers only during these seconds.
+/// One node's view of another, whose calls never arrive and whose quorum port answers only during
+/// these seconds.
 fn answered_during(seconds: impl Fn(u64) -> bool, end: u64) -> Links {
     let mut links = Links::default();
     for now in (0..=end).step_by(250) {
@@ -259,7 +262,8 @@ fn answered_during(seconds: impl Fn(u64) -> bool, end: u64) -> Links {
     links
 }
 
-/// After a blip, one connection recovers before the others. A deaf broker that is behind has itself fenced at once.
+/// After a blip, one connection recovers before the others. A deaf broker that is behind has itself
+/// fenced at once.
 #[test]
 fn after_a_silence_the_other_connections_have_time_to_recover() {
     for (end, is_broken) in [(6_000, false), (8_000, false), (10_000, true)] {

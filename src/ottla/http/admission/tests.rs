@@ -52,7 +52,8 @@ fn neither_one_address_nor_one_lane_fills_the_queue() {
     }
 }
 
-/// With a full queue, a health check that needs a login got status 503, which makes Kubernetes restart the node.
+/// With a full queue, a health check that needs a login got status 503, which makes Kubernetes
+/// restart the node.
 #[test]
 fn a_full_queue_has_room_for_probes() {
     for (max, of_probes) in [(256, 26), (16, 2)] {
@@ -95,7 +96,8 @@ fn bodies_are_bounded_and_leave_room_for_other_lanes_and_for_lookups() {
     assert_eq!(admit(&all, MAX, BODY_BYTES_MAX, address(1), CALL), Ok(()));
 }
 
-/// Of 600 simultaneous calls, 344 were closed without an answer, although their requests had arrived.
+/// Of 600 simultaneous calls, 344 were closed without an answer, although their requests had
+/// arrived.
 #[test]
 fn a_request_in_progress_is_never_displaced() {
     let all = [Working(CALL), Sending(CALL)].map(|stage| connection(1, stage, 100_000));

@@ -1,4 +1,5 @@
-//! Whether a node accepts records from a client over HTTP, before logins and ACLs are looked at. Pure.
+//! Whether a node accepts records from a client over HTTP, before logins and ACLs are looked at.
+//! Pure.
 
 use super::refusal::{Code, Refusal};
 use crate::config::http_produce::Mode;
@@ -46,7 +47,8 @@ impl Facts {
         }
     }
 
-    /// Whether a request with schemas may register them. It is refused if the registry's own API would not show them to the client.
+    /// Whether a request with schemas may register them. It is refused if the registry's own API
+    /// would not show them to the client.
     pub(super) fn may_register(self, anonymous: AnonymousAccess) -> Result<bool, Refusal> {
         match anonymous {
             AnonymousAccess::None if self.is_stranger() => Err(Code::Denied.because(

@@ -39,7 +39,8 @@ impl Answer {
         }
     }
 
-    /// The answer of Confluent's REST Proxy. That has the status 200 even if no record was written, which this one never has.
+    /// The answer of Confluent's REST Proxy. That has the status 200 even if no record was written,
+    /// which this one never has.
     pub(super) fn rest(
         outcomes: &[Outcome],
         key_schema: Option<i32>,
@@ -163,7 +164,8 @@ mod tests {
         );
     }
 
-    /// A body of 30 KB could get an answer of many megabytes, which no limit of the listener counts.
+    /// A body of 30 KB could get an answer of many megabytes, which no limit of the listener
+    /// counts.
     #[test]
     fn a_long_reason_is_not_repeated_for_every_record() {
         let reason = "x".repeat(1000);

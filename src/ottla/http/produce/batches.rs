@@ -1,4 +1,5 @@
-//! Chooses the partition of each record, and packs the records into batches that their topic accepts. Pure.
+//! Chooses the partition of each record, and packs the records into batches that their topic
+//! accepts. Pure.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ use super::content::Record;
 use super::refusal::{Code, Refusal};
 use crate::metadata::PartitionIndex;
 
-/// The most that a record without headers takes beside its key and value, in a batch with one timestamp.
+/// The most that a record without headers takes beside its key and value, in a batch with one
+/// timestamp.
 const RECORD_OVERHEAD_MAX: usize = 23;
 
 /// What the batches depend on.
@@ -54,8 +56,8 @@ impl Layout {
             .ok_or_else(|| no_partition(number, count as usize))
     }
 
-    /// The batches of each partition are in the order of their records. A record that is too large has a batch to itself.
-    /// Only a request with a single record has `headers`.
+    /// The batches of each partition are in the order of their records. A record that is too large
+    /// has a batch to itself. Only a request with a single record has `headers`.
     pub(super) fn pack(
         &self,
         records: &[Record],

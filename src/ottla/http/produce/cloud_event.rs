@@ -1,4 +1,5 @@
-//! Keeps the attributes of an event in the binary mode of `CloudEvents`, which has them in the request's headers. Pure.
+//! Keeps the attributes of an event in the binary mode of `CloudEvents`, which has them in the
+//! request's headers. Pure.
 
 use hyper::HeaderMap;
 use hyper::header::CONTENT_TYPE;
@@ -7,7 +8,8 @@ use percent_encoding::percent_decode;
 /// The key and the value of each header of a record.
 pub(super) type Headers = Vec<(String, Vec<u8>)>;
 
-/// The headers that the specification's Kafka binding gives the event's record. Other requests have none.
+/// The headers that the specification's Kafka binding gives the event's record. Other requests have
+/// none.
 pub(super) fn record_headers(request: &HeaderMap) -> Headers {
     if !request.contains_key("ce-specversion") {
         return Headers::new();

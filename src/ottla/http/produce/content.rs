@@ -10,9 +10,11 @@ use super::refusal::{Code, Refusal};
 use super::target::{Body, Embedded, Target, partition_of};
 use crate::metadata::PartitionIndex;
 
-/// Bounds the answer, which is much longer than the shortest record. A log shipper's chunk of empty lines has fewer.
+/// Bounds the answer, which is much longer than the shortest record. A log shipper's chunk of empty
+/// lines has fewer.
 pub(super) const RECORDS_MAX: usize = 200_000;
-/// A schema's defaults can make records much longer than their JSON. They may take this much, and a multiple of the body.
+/// A schema's defaults can make records much longer than their JSON. They may take this much, and a
+/// multiple of the body.
 const ENCODED_BYTES_BASE: usize = 1 << 20;
 const ENCODED_PER_BODY_BYTE: usize = 4;
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -199,7 +201,8 @@ fn parse_record(embedded: Embedded, index: usize, raw: Raw<'_>) -> Result<Record
     })
 }
 
-/// Replaces the JSON of each key and value that has an encoder by its encoded form. A null stays a null.
+/// Replaces the JSON of each key and value that has an encoder by its encoded form. A null stays a
+/// null.
 pub(super) fn encode(
     records: &mut [Record],
     of_keys: Option<&RestEncoder>,

@@ -1,4 +1,5 @@
-//! Takes the batches of one request to the leaders of their partitions, as Produce requests of its user with `acks=all`.
+//! Takes the batches of one request to the leaders of their partitions, as Produce requests of its
+//! user with `acks=all`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,10 +19,12 @@ use crate::metadata::{BrokerId, PartitionIndex, TopicImage};
 use crate::wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use crate::wire::records::Records;
 
-/// How long a leader waits for its followers. It is longer than the controller takes to fence a silent one by default.
+/// How long a leader waits for its followers. It is longer than the controller takes to fence a
+/// silent one by default.
 const ACKS_WITHIN_MS: u16 = 15_000;
 const ACKS_ALL: i16 = -1;
-/// No attempt starts later, even if the request makes progress, so that the answer comes before the listener closes the connection.
+/// No attempt starts later, even if the request makes progress, so that the answer comes before the
+/// listener closes the connection.
 const ATTEMPTS_WITHIN: Duration = Duration::from_mins(1);
 
 pub(super) struct Delivery<'a> {
@@ -62,7 +65,8 @@ impl Delivery<'_> {
         progress.finish()
     }
 
-    /// The quotas are checked only before the first write, so that they never leave a request half written.
+    /// The quotas are checked only before the first write, so that they never leave a request half
+    /// written.
     async fn await_quota(&self, progress: &Progress) -> Result<(), Refusal> {
         if self.broker.metadata.load().quotas().iter().next().is_none() {
             return Ok(());

@@ -85,7 +85,8 @@ fn not_gzip(error: &io::Error) -> Refusal {
     ))
 }
 
-/// The memory for the records of all requests in progress. Requests get it in the order of their arrival.
+/// The memory for the records of all requests in progress. Requests get it in the order of their
+/// arrival.
 #[derive(Debug)]
 pub(super) struct Room {
     free: Arc<Semaphore>,
@@ -103,7 +104,8 @@ impl Room {
         }
     }
 
-    /// One request gets at most three quarters, so that smaller ones go on while it waits for a leader.
+    /// One request gets at most three quarters, so that smaller ones go on while it waits for a
+    /// leader.
     pub(super) async fn take(
         &self,
         extent: Extent,

@@ -1,7 +1,8 @@
 //! Chooses which of the connections to the other nodes a request takes. Pure.
 //!
-//! Answers on one connection come in order, so a partition that waits for its followers delays the requests behind it. Requests for the
-//! same partitions would wait anyway. They therefore share a connection, and leave the others free.
+//! Answers on one connection come in order, so a partition that waits for its followers delays the
+//! requests behind it. Requests for the same partitions would wait anyway. They therefore share a
+//! connection, and leave the others free.
 
 use crate::metadata::{PartitionIndex, TopicId};
 
@@ -16,7 +17,8 @@ pub(super) type Destination = (TopicId, Vec<PartitionIndex>);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     pub(super) requests: usize,
-    /// Whether the new request writes the same partitions as the one that took this connection when it was last idle.
+    /// Whether the new request writes the same partitions as the one that took this connection when
+    /// it was last idle.
     pub(super) has_same_destination: bool,
 }
 
@@ -35,7 +37,8 @@ pub(super) fn choose(loads: &[Load]) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// Eight requests for one waiting partition took all connections, and delayed every other topic.
+    /// Eight requests for one waiting partition took all connections, and delayed every other
+    /// topic.
     #[test]
     fn requests_for_the_same_partitions_leave_the_other_connections_free() {
         let load = |requests, has_same_destination| Load {

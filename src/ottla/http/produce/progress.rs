@@ -1,7 +1,7 @@
 //! Which batches of a request are still to be sent, and what became of the others. Pure.
 //!
-//! A partition has one batch on its way at a time. After a batch that the client may send again, none of the partition's later ones is
-//! sent, so that a retry keeps their order.
+//! A partition has one batch on its way at a time. After a batch that the client may send again,
+//! none of the partition's later ones is sent, so that a retry keeps their order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -103,7 +103,8 @@ mod tests {
         PartitionIndex::from_wire(number).unwrap()
     }
 
-    /// Partition 0 has the records 0 and 2 in one batch and 3 in the next. Partition 1 has the record 1.
+    /// Partition 0 has the records 0 and 2 in one batch and 3 in the next. Partition 1 has the
+    /// record 1.
     fn progress() -> Progress {
         let batch = |partition, positions: &[usize]| Batch {
             partition: index(partition),

@@ -1,4 +1,5 @@
-//! Why a request, or one of its records, has no offset. The numbers are those of Confluent's REST Proxy where it has one. Pure.
+//! Why a request, or one of its records, has no offset. The numbers are those of Confluent's REST
+//! Proxy where it has one. Pure.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Gets the schemas that requests name from the registry, in the name of their users, and remembers them for a while.
+//! Gets the schemas that requests name from the registry, in the name of their users, and remembers
+//! them for a while.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -24,7 +25,8 @@ const MEMORY_PER_REMEMBERED_BYTE: u64 = 512;
 /// What an entry counts beside its texts, so that the number of entries is bounded too.
 const ENTRY_BYTES: usize = 2 << 10;
 
-/// Everything on which the registry's answer depends, so that no user gets a schema by another one's permission.
+/// Everything on which the registry's answer depends, so that no user gets a schema by another
+/// one's permission.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Question {
     pub(super) principal: Arc<str>,
@@ -58,7 +60,8 @@ impl Schemas {
         }
     }
 
-    /// An encoder for checking records, if [`Self::encoder`] would register the schema. Registers nothing.
+    /// An encoder for checking records, if [`Self::encoder`] would register the schema. Registers
+    /// nothing.
     pub(super) async fn draft(
         &self,
         question: &Question,

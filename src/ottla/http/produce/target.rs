@@ -1,6 +1,7 @@
 //! What the head of a request asks for: the topic, the partition, and the format of the body. Pure.
 //!
-//! Only the `Content-Type` selects the format. A webhook's body that happens to have a member `records` is still one record.
+//! Only the `Content-Type` selects the format. A webhook's body that happens to have a member
+//! `records` is still one record.
 
 use ottla_cli::records::Format;
 
@@ -133,7 +134,8 @@ impl Head<'_> {
         Ok(Body::Rest(embedded))
     }
 
-    /// Other parameters are refused, because a misspelt `key` would write the record without its key.
+    /// Other parameters are refused, because a misspelt `key` would write the record without its
+    /// key.
     fn key(&self) -> Result<Option<Vec<u8>>, Refusal> {
         let mut key = None;
         for parameter in self.query.split('&').filter(|it| !it.is_empty()) {

@@ -1,7 +1,8 @@
 //! What one attempt to write a batch means. Pure.
 //!
-//! The batches carry no producer id, so a second attempt could write them twice. A batch is therefore sent again only if it is certain
-//! that no log has it. Every error that is not listed here leaves the outcome unknown.
+//! The batches carry no producer id, so a second attempt could write them twice. A batch is
+//! therefore sent again only if it is certain that no log has it. Every error that is not listed
+//! here leaves the outcome unknown.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ pub(super) enum Attempt {
     Answered {
         code: ErrorCode,
         base_offset: Option<Offset>,
-        /// A broker gives a message with every error of a batch that it may have appended (docs/formats/relay.md).
+        /// A broker gives a message with every error of a batch that it may have appended
+        /// (docs/formats/relay.md).
         message: Option<String>,
     },
 }
@@ -52,7 +54,8 @@ impl Attempt {
             } => return Verdict::Written(offset),
             Self::Answered { code, message, .. } => (code, message),
         };
-        // A leader that is replaced also answers NOT_LEADER_OR_FOLLOWER for the batches that it has appended.
+        // A leader that is replaced also answers NOT_LEADER_OR_FOLLOWER for the batches that it has
+        // appended.
         let may_be_appended = message.is_some();
         let is_paused = message == Some(ReadOnly::Ordered.to_string());
         let reason = match message {

@@ -1,4 +1,5 @@
-//! A broker's starts and problems of the last day. Each has its own limit, so that a flood of problems hides no restart.
+//! A broker's starts and problems of the last day. Each has its own limit, so that a flood of
+//! problems hides no restart.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +21,8 @@ impl Events {
         push(&mut self.starts, start);
     }
 
-    /// Opens an event for each new problem, and closes those whose problems are no longer among the `current` ones.
+    /// Opens an event for each new problem, and closes those whose problems are no longer among the
+    /// `current` ones.
     pub(super) fn note_problems(&mut self, broker: i32, now_ms: i64, mut current: Vec<Problem>) {
         current.retain(|it| it.severity != Severity::Notice);
         for event in self.problems.iter_mut().filter(|it| it.until_ms.is_none()) {

@@ -1,4 +1,5 @@
-//! The tracks of a bounded number of subjects, such as topics. Busy subjects displace those that have long been quiet.
+//! The tracks of a bounded number of subjects, such as topics. Busy subjects displace those that
+//! have long been quiet.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The values of one figure over an hour and over a day. Consecutive equal values take the room of one.
+//! The values of one figure over an hour and over a day. Consecutive equal values take the room of
+//! one.
 
 use std::collections::VecDeque;
 

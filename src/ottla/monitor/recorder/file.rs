@@ -1,4 +1,5 @@
-//! Stores a broker's chronicle in one of its data directories (docs/formats/history.md). Losing the file loses only charts.
+//! Stores a broker's chronicle in one of its data directories (docs/formats/history.md). Losing the
+//! file loses only charts.
 
 use std::io;
 use std::path::PathBuf;

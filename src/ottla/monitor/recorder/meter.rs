@@ -169,7 +169,8 @@ impl Sizes {
     }
 }
 
-/// Adds one figure of the topics, and its sum for the broker. The sum leaves out the internal topics.
+/// Adds one figure of the topics, and its sum for the broker. The sum leaves out the internal
+/// topics.
 fn add(sample: &mut Sample, figure: Figure, by_topic: &ByTopic) {
     let mut sum = 0;
     for (topic, &value) in by_topic.iter().filter(|(_, value)| **value > 0) {

@@ -1,10 +1,12 @@
-//! Decides when to *trim* the heap, which returns the allocator's free memory to the operating system. Pure: it uses no I/O and no clock.
+//! Decides when to *trim* the heap, which returns the allocator's free memory to the operating
+//! system. Pure: it uses no I/O and no clock.
 //!
-//! A busy node soon reuses its free memory. Its heap is therefore measured less often, and trimmed only if two consecutive measurements
-//! both find enough free memory.
+//! A busy node soon reuses its free memory. Its heap is therefore measured less often, and trimmed
+//! only if two consecutive measurements both find enough free memory.
 
 const TRIMMABLE_BYTES_MIN: u64 = 8 << 20;
-/// Free memory is returned to the operating system only if it amounts to at least the resident memory divided by this number.
+/// Free memory is returned to the operating system only if it amounts to at least the resident
+/// memory divided by this number.
 const TRIM_THRESHOLD_DIVISOR: u64 = 8;
 /// On a busy node, only one in this many periodic checks measures the heap.
 const BUSY_CHECKS_PER_MEASUREMENT: u32 = 12;
@@ -17,8 +19,8 @@ pub(super) struct HeapUsage {
 }
 
 impl HeapUsage {
-    /// The resident bytes minus the allocated bytes. The result can be negative, because allocated pages become resident only when they
-    /// are first touched.
+    /// The resident bytes minus the allocated bytes. The result can be negative, because allocated
+    /// pages become resident only when they are first touched.
     fn unused_bytes(self) -> i128 {
         i128::from(self.resident) - i128::from(self.allocated)
     }
@@ -26,16 +28,17 @@ impl HeapUsage {
 
 #[derive(Debug, Default)]
 pub(super) struct TrimPolicy {
-    /// An estimate of the unused memory that trimming the heap cannot return to the operating system, such as stacks and partly used
-    /// pages. The estimate is the lowest value of `HeapUsage::unused_bytes` since the last trim.
+    /// An estimate of the unused memory that trimming the heap cannot return to the operating
+    /// system, such as stacks and partly used pages. The estimate is the lowest value of
+    /// `HeapUsage::unused_bytes` since the last trim.
     unreturnable_bytes: i128,
     checks_since_measurement: u32,
     had_surplus: bool,
 }
 
 impl TrimPolicy {
-    /// Called at each periodic check. Returns whether to measure the allocated bytes this time. A busy node skips most measurements, and
-    /// a small heap is not measured.
+    /// Called at each periodic check. Returns whether to measure the allocated bytes this time. A
+    /// busy node skips most measurements, and a small heap is not measured.
     pub(super) fn on_check(&mut self, resident: u64, is_busy: bool) -> bool {
         self.checks_since_measurement = self.checks_since_measurement.saturating_add(1);
         let is_due = !is_busy || self.checks_since_measurement >= BUSY_CHECKS_PER_MEASUREMENT;

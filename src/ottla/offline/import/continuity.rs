@@ -1,6 +1,8 @@
-//! Looks for lost records and for damage to the two fields that a batch's CRC does not cover: its base offset and its leader epoch. Pure.
+//! Looks for lost records and for damage to the two fields that a batch's CRC does not cover: its
+//! base offset and its leader epoch. Pure.
 //!
-//! Kafka would serve such a log. Imported, it would count as intact, and could win the first election against a complete replica.
+//! Kafka would serve such a log. Imported, it would count as intact, and could win the first
+//! election against a complete replica.
 
 use std::ops::Range;
 
@@ -26,7 +28,8 @@ impl Continuity {
         (self.end, self.last_epoch) = (Some(header.next_offset()), header.leader_epoch());
     }
 
-    /// The reason to refuse the log, if there is one. `listed_epoch` is the latest one in its checkpoint.
+    /// The reason to refuse the log, if there is one. `listed_epoch` is the latest one in its
+    /// checkpoint.
     pub(super) fn obstacle(
         self,
         log: &KafkaLog,
@@ -34,7 +37,8 @@ impl Continuity {
         listed_epoch: Option<LeaderEpoch>,
         may_have_gaps: bool,
     ) -> Option<String> {
-        // A wrong field in any other batch puts the next one out of order. After a clean stop, the checkpoints confirm the last one.
+        // A wrong field in any other batch puts the next one out of order. After a clean stop, the
+        // checkpoints confirm the last one.
         if log.is_clean {
             let is_beyond =
                 log.recovery_point > Offset::ZERO && self.end > Some(log.recovery_point);

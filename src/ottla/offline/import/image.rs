@@ -1,7 +1,8 @@
 //! Turns Kafka's metadata into the first image of the new cluster. Pure.
 //!
-//! No partition keeps a leader. The replicas that Kafka trusted become its last known members, and the controller elects the one
-//! with the most complete log once all of them have answered, as it does after a recovery of the quorum (decision 0036).
+//! No partition keeps a leader. The replicas that Kafka trusted become its last known members, and
+//! the controller elects the one with the most complete log once all of them have answered, as it
+//! does after a recovery of the quorum (decision 0036).
 
 use std::collections::BTreeSet;
 
@@ -92,7 +93,8 @@ pub(super) fn build(
     Ok(image)
 }
 
-/// An empty image. An entry gives it a version, so that the controller does not add the first records of a new cluster.
+/// An empty image. An entry gives it a version, so that the controller does not add the first
+/// records of a new cluster.
 pub(crate) fn at_level(level: u16) -> MetadataImage {
     let records = vec![Record::FeatureLevel {
         name: FEATURE.to_owned(),
@@ -106,8 +108,8 @@ pub(crate) fn at_level(level: u16) -> MetadataImage {
         .image
 }
 
-/// A fenced registration, so that the cluster shows which brokers it still waits for. An epoch from [`COUNTER_MARGIN`] on marks the
-/// cluster as one that has an incarnation.
+/// A fenced registration, so that the cluster shows which brokers it still waits for. An epoch from
+/// [`COUNTER_MARGIN`] on marks the cluster as one that has an incarnation.
 pub(crate) fn awaited_broker(broker: i32, epoch: i64) -> BrokerRegistration {
     BrokerRegistration {
         broker,
@@ -152,12 +154,14 @@ fn brokers(kafka: &KafkaMetadata, report: &mut ImportReport) -> Vec<Record> {
     registrations.map(Record::BrokerRegistration).collect()
 }
 
-/// Leaves the partition to an election by logs. `jump` is the function of [`epochs`] that chooses its first leader epoch.
+/// Leaves the partition to an election by logs. `jump` is the function of [`epochs`] that chooses
+/// its first leader epoch.
 pub(crate) fn leaderless(mut state: PartitionState, jump: fn(i32) -> i32) -> PartitionState {
     let mut members = state.replicas.clone();
     members.retain(|id| state.isr.contains(id) || state.elr.contains(id));
     if members.is_empty() {
-        // Every replica has restarted uncleanly since it was last in sync, so any of them may have the longest log.
+        // Every replica has restarted uncleanly since it was last in sync, so any of them may have
+        // the longest log.
         members.clone_from(&state.replicas);
     }
     if state.directories.len() != state.replicas.len() {

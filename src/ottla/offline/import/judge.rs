@@ -25,7 +25,8 @@ pub(super) struct KafkaDir {
     pub(super) modified: SystemTime,
 }
 
-/// Checks that `own` are different directories of one node, and that those of `--metadata` are from its cluster. Returns the first.
+/// Checks that `own` are different directories of one node, and that those of `--metadata` are from
+/// its cluster. Returns the first.
 pub(super) fn first_of_one_node<'a>(
     own: &'a [KafkaDir],
     given: &[KafkaDir],
@@ -122,7 +123,8 @@ pub(crate) fn log_name(directory: &str) -> Option<LogName> {
     })
 }
 
-/// The topic of a log, unless the topic was deleted or the replica has left the node. An empty log may not have its topic's `id` yet.
+/// The topic of a log, unless the topic was deleted or the replica has left the node. An empty log
+/// may not have its topic's `id` yet.
 pub(super) fn topic_of_replica<'a>(
     image: &'a MetadataImage,
     node: BrokerId,

@@ -1,4 +1,5 @@
-//! Matches the logs in Kafka's directories with the node's replicas, and imports them on a few threads.
+//! Matches the logs in Kafka's directories with the node's replicas, and imports them on a few
+//! threads.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -88,7 +89,8 @@ pub(super) fn find(
                 found.insert(key),
                 "{subdirectory} is in two of the directories: move the outdated one away"
             );
-            // As in Kafka, a log that a checkpoint does not list has no deleted, committed or synced records.
+            // As in Kafka, a log that a checkpoint does not list has no deleted, committed or
+            // synced records.
             let [log_start, high_watermark, recovery_point] = checkpoints
                 .each_ref()
                 .map(|all| all.get(&name).copied().unwrap_or_default());
@@ -152,7 +154,8 @@ fn listed_epoch(log: &KafkaLog) -> Option<LeaderEpoch> {
     Some(decode_epochs(&bytes).ok()?.latest()?.epoch)
 }
 
-/// Checks all logs, and writes them if `writes` is set. After a refusal it only checks, so that the report names every obstacle.
+/// Checks all logs, and writes them if `writes` is set. After a refusal it only checks, so that the
+/// report names every obstacle.
 pub(super) fn import(
     jobs: &[Job],
     request: &ImportRequest,
@@ -279,7 +282,8 @@ fn left_out(group: String) -> Finding {
     Finding::new(group, &reason)
 }
 
-/// Keeps the set of the share groups and streams groups that exist, whose records ottla's coordinator skips.
+/// Keeps the set of the share groups and streams groups that exist, whose records ottla's
+/// coordinator skips.
 fn note_foreign_groups(batch: &BatchView<'_>, groups: &mut BTreeSet<String>) {
     let Ok(records) = batch.records(RECORDS_BYTES_MAX) else {
         return;

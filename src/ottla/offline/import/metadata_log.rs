@@ -1,7 +1,7 @@
 //! Reads copies of Kafka's metadata log, and chooses the one with which the cluster continues.
 //!
-//! No file says how much of a log was committed. As in an election of Kafka's own, the copy with the highest epoch wins, then the
-//! longest, and all of it counts.
+//! No file says how much of a log was committed. As in an election of Kafka's own, the copy with
+//! the highest epoch wins, then the longest, and all of it counts.
 
 use std::path::Path;
 
@@ -26,7 +26,8 @@ pub(super) struct MetadataLog {
     pub(super) metadata: KafkaMetadata,
 }
 
-/// The newest of the logs that all nodes are given. The node's own log is used only if there are no other nodes.
+/// The newest of the logs that all nodes are given. The node's own log is used only if there are no
+/// other nodes.
 pub(super) fn newest(source: &Source, report: &mut ImportReport) -> Result<MetadataLog> {
     let own = source
         .own

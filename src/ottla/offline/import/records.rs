@@ -1,6 +1,8 @@
-//! Decodes the records of Kafka's metadata log and folds them into the state that they describe. Pure.
+//! Decodes the records of Kafka's metadata log and folds them into the state that they describe.
+//! Pure.
 //!
-//! A record of an unknown type or version is an error, because it could change the meaning of the others.
+//! A record of an unknown type or version is an error, because it could change the meaning of the
+//! others.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -326,7 +328,8 @@ fn partition(version: u32, reader: &mut Reader<'_>) -> Result<PartitionState, De
     Ok(state)
 }
 
-/// A change carries no epochs. Each one raises the partition epoch, and each that names a leader raises the leader epoch.
+/// A change carries no epochs. Each one raises the partition epoch, and each that names a leader
+/// raises the leader epoch.
 fn change(state: &mut PartitionState, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
     state.partition_epoch = state.partition_epoch.saturating_add(1);
     reader.tags(|reader, tag| match tag {

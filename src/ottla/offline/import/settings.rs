@@ -1,6 +1,7 @@
 //! Takes over Kafka's dynamic settings, with the checks that an admin request would meet. Pure.
 //!
-//! A setting that fails them is left out and reported. If records could be deleted without it, the import is refused instead.
+//! A setting that fails them is left out and reported. If records could be deleted without it, the
+//! import is refused instead.
 
 use anyhow::Result;
 use ottla_client::offline::import::{Finding, ImportReport};
@@ -37,7 +38,8 @@ const GUARDING: &[&str] = &[
     broker_keys::LOG_CLEANER_MIN_COMPACTION_LAG_MS.name,
 ];
 
-/// Applies the settings of everything but topics. The image has no partitions yet, so no decision has to walk them.
+/// Applies the settings of everything but topics. The image has no partitions yet, so no decision
+/// has to walk them.
 pub(super) fn of_cluster(
     kafka: &KafkaMetadata,
     config: &NodeConfig,
@@ -176,7 +178,8 @@ pub(super) fn of_topic(
         .collect()
 }
 
-/// Sets all values together, because some are legal only in pairs. If that fails, it sets them one by one.
+/// Sets all values together, because some are legal only in pairs. If that fails, it sets them one
+/// by one.
 fn take(
     values: &Overrides,
     owner: &str,
@@ -204,7 +207,8 @@ fn take(
     }
 }
 
-/// Warns of what the old cluster may have had in its configuration `file`, which is not part of its metadata.
+/// Warns of what the old cluster may have had in its configuration `file`, which is not part of its
+/// metadata.
 pub(crate) fn warnings(config: &NodeConfig, image: &MetadataImage, file: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     let is_set = |key: &str| {

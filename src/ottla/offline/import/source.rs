@@ -1,4 +1,5 @@
-//! The directories of a stopped Kafka node. They stay locked, so that Kafka cannot start during the import.
+//! The directories of a stopped Kafka node. They stay locked, so that Kafka cannot start during the
+//! import.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -52,7 +53,8 @@ impl Source {
         })
     }
 
-    /// A directory that this user may only read has no lock. A start of Kafka shows there too, because it creates the lock file.
+    /// A directory that this user may only read has no lock. A start of Kafka shows there too,
+    /// because it creates the lock file.
     pub(super) fn check_unchanged(&self) -> Result<()> {
         for dir in &self.own {
             ensure!(
@@ -138,12 +140,14 @@ struct Lock {
 }
 
 impl Lock {
-    /// Returns `None` if there is no lock file and none is created, as on a read-only mount. A running Kafka has one.
+    /// Returns `None` if there is no lock file and none is created, as on a read-only mount. A
+    /// running Kafka has one.
     fn take(dir: &Path, creates: bool) -> Result<Option<Self>> {
         let path = dir.join(LOCK);
         let created = creates.then(|| File::create_new(&path).ok()).flatten();
         if let Some(file) = &created {
-            // If the import is killed, the file stays, and Kafka's user must be able to open it for writing. Some file systems have no modes.
+            // If the import is killed, the file stays, and Kafka's user must be able to open it for
+            // writing. Some file systems have no modes.
             let _ = file.set_permissions(fs::Permissions::from_mode(0o666));
         }
         let mut lock = match created.map_or_else(

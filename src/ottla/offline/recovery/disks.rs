@@ -1,7 +1,8 @@
 //! The locked data directories of a stopped node, and their change to another incarnation.
 //!
-//! The first write marks the node as unfinished and the last one removes the mark. A marked node does not start, so no crash can leave
-//! a node that runs one incarnation's history under the id of another.
+//! The first write marks the node as unfinished and the last one removes the mark. A marked node
+//! does not start, so no crash can leave a node that runs one incarnation's history under the id of
+//! another.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -28,7 +29,8 @@ pub(super) struct StoppedNode {
     pub(super) warnings: Vec<String>,
     /// The one with the quorum's log comes first.
     dirs: Vec<StoppedDir>,
-    /// Each log with the position of its directory. A stray is included only if the node has no better copy.
+    /// Each log with the position of its directory. A stray is included only if the node has no
+    /// better copy.
     logs: Vec<(usize, StoredLog)>,
     /// The topics whose name another topic has used later.
     superseded: BTreeSet<LogId>,
@@ -116,8 +118,9 @@ impl StoppedNode {
         listed.collect()
     }
 
-    /// Moves the node to `incarnation`, and brings back the strays that `is_wanted` picks. `rewrite` gets the quorum's directory and the
-    /// node's new id as a voter, and returns whether it has left a log there.
+    /// Moves the node to `incarnation`, and brings back the strays that `is_wanted` picks.
+    /// `rewrite` gets the quorum's directory and the node's new id as a voter, and returns whether
+    /// it has left a log there.
     pub(super) fn enter(
         &self,
         incarnation: Uuid,

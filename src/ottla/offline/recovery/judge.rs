@@ -1,4 +1,5 @@
-//! Decides whether a stopped node may begin or enter an incarnation, and which of its logs count. Pure.
+//! Decides whether a stopped node may begin or enter an incarnation, and which of its logs count.
+//! Pure.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,7 +77,8 @@ pub(crate) enum Refusal {
 }
 
 impl Own {
-    /// The neighbours that stand in the way of a recovery. It is an error if the old quorum could go on with them.
+    /// The neighbours that stand in the way of a recovery. It is an error if the old quorum could
+    /// go on with them.
     pub(super) fn obstacles(
         &self,
         quorum: &OldQuorum<'_>,
@@ -144,7 +146,8 @@ impl Own {
             ProbeResult::Node { node, .. } if node == self.node => return Err(Refusal::SameNode),
             ProbeResult::Node { incarnation, .. } => incarnation,
         };
-        // A cluster can have an incarnation from its beginning, so only the generation shows a recovery.
+        // A cluster can have an incarnation from its beginning, so only the generation shows a
+        // recovery.
         let offered = generation(incarnation);
         let Some(incarnation) = incarnation.filter(|_| offered > 0) else {
             return Err(Refusal::NotRecovered);
@@ -164,7 +167,8 @@ impl Own {
     }
 }
 
-/// Keeps the logs that can be adopted, each with the position of its directory, and returns a warning for each other one that has records.
+/// Keeps the logs that can be adopted, each with the position of its directory, and returns a
+/// warning for each other one that has records.
 ///
 /// A stray counts only if the node has no better copy. S11: no log is deleted.
 pub(super) fn retain_adoptable(logs: &mut Vec<(usize, StoredLog)>) -> Vec<String> {
@@ -190,10 +194,12 @@ pub(super) fn retain_adoptable(logs: &mut Vec<(usize, StoredLog)>) -> Vec<String
     warnings
 }
 
-/// The topics whose name another topic has used later, given the last write to each log of one node.
+/// The topics whose name another topic has used later, given the last write to each log of one
+/// node.
 ///
-/// A deleted topic's log is parked only if its successor needs the same subdirectory, so in another data directory, or with another
-/// partition number, it looks like a log in use. Epochs do not tell the two apart, because each topic has its own.
+/// A deleted topic's log is parked only if its successor needs the same subdirectory, so in another
+/// data directory, or with another partition number, it looks like a log in use. Epochs do not tell
+/// the two apart, because each topic has its own.
 pub(super) fn superseded(writes: &[(&StoredLog, WallMillis)]) -> BTreeSet<LogId> {
     let mut of_name = BTreeMap::new();
     let mut of_topic = BTreeMap::new();

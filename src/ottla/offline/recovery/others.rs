@@ -47,7 +47,8 @@ fn addresses(config: &NodeConfig, remains: &Remains) -> BTreeMap<String, Option<
     all
 }
 
-/// The nodes that stand in the way of a recovery. It is an error if they are a majority of the voters.
+/// The nodes that stand in the way of a recovery. It is an error if they are a majority of the
+/// voters.
 pub(super) fn obstacles(
     request: &RecoveryRequest,
     stopped_node: &StoppedNode,

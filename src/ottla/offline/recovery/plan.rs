@@ -1,4 +1,5 @@
-//! Decides which nodes are lost and which logs are adopted, and works out what a recovery costs. Pure.
+//! Decides which nodes are lost and which logs are adopted, and works out what a recovery costs.
+//! Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -106,7 +107,8 @@ pub(super) fn decide(
     Ok((new, plan))
 }
 
-/// Keeps a cluster that has forgotten its prefix in the object store from taking a new one. Returns the warning for the operator.
+/// Keeps a cluster that has forgotten its prefix in the object store from taking a new one. Returns
+/// the warning for the operator.
 pub(super) fn hold_store(
     old: &MetadataImage,
     new: &mut MetadataImage,

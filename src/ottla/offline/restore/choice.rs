@@ -1,4 +1,5 @@
-//! Finds the backup to restore. An older backup, or one of several clusters, is taken only if the operator names it.
+//! Finds the backup to restore. An older backup, or one of several clusters, is taken only if the
+//! operator names it.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -118,7 +119,8 @@ pub(super) async fn choose(request: &RestoreRequest) -> Result<Chosen> {
         })
 }
 
-/// The backups in `--from`, or else in the directories below it. Those of one directory follow each other, with the newest first.
+/// The backups in `--from`, or else in the directories below it. Those of one directory follow each
+/// other, with the newest first.
 async fn find(request: &RestoreRequest) -> Result<Vec<Listed>> {
     let top = Cloud::open(
         &request.from,

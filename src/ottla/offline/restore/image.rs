@@ -1,6 +1,8 @@
-//! Turns a backup into the first image of the new cluster. Pure, so that every node arrives at the same one.
+//! Turns a backup into the first image of the new cluster. Pure, so that every node arrives at the
+//! same one.
 //!
-//! The old cluster went on after the backup, and its clients remember that. Leader epochs and producer ids therefore jump.
+//! The old cluster went on after the backup, and its clients remember that. Leader epochs and
+//! producer ids therefore jump.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +21,8 @@ use crate::offline::mirrors;
 
 const CONTRADICTION: &str = "the backup contradicts itself";
 
-/// A recovery takes its producer ids from the clock, in microseconds. This is nearly nine years of them.
+/// A recovery takes its producer ids from the clock, in microseconds. This is nearly nine years of
+/// them.
 const CLOCK_MARGIN: i64 = 1 << 48;
 
 /// Everything on which the image depends.
@@ -133,7 +136,8 @@ impl Plan<'_> {
         Ok(kept)
     }
 
-    /// This node's values that keep even more than the old defaults, which would otherwise override them.
+    /// This node's values that keep even more than the old defaults, which would otherwise override
+    /// them.
     pub(super) fn raised_defaults(&self) -> Result<Overrides> {
         let old = self.old_defaults()?;
         let mut own = defaults_of(self.own);
@@ -145,7 +149,8 @@ impl Plan<'_> {
         Ok(own)
     }
 
-    /// The old nodes' defaults that keep more than the built-in ones. Without them, a node whose file was lost would delete records.
+    /// The old nodes' defaults that keep more than the built-in ones. Without them, a node whose
+    /// file was lost would delete records.
     fn old_defaults(&self) -> Result<Overrides> {
         let built_in = defaults_of(&StaticConfig::default());
         let mut kept = self.backup.defaults()?;
@@ -171,7 +176,8 @@ impl Plan<'_> {
 
     fn takes(&self, record: &Record) -> bool {
         match record {
-            // A cluster that has lost its users must create the first ones again, or nobody could log in.
+            // A cluster that has lost its users must create the first ones again, or nobody could
+            // log in.
             Record::Administrator { .. } => self.secrets.is_some(),
             Record::Config { key, .. }
                 if [HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS].contains(&key.as_str()) =>
@@ -210,8 +216,8 @@ pub(super) fn replication_factor(state: &PartitionState) -> usize {
     state.replicas.len().saturating_sub(state.removing.len())
 }
 
-/// Gives the partitions their leaders in turn. Each follower goes to a rack with the fewest of its partition's replicas, and there to
-/// the broker that has the fewest replicas.
+/// Gives the partitions their leaders in turn. Each follower goes to a rack with the fewest of its
+/// partition's replicas, and there to the broker that has the fewest replicas.
 struct Placement {
     /// The brokers with their numbers of replicas. The first one leads next.
     loads: Vec<(i32, usize)>,

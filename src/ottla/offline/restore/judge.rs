@@ -1,4 +1,5 @@
-//! Decides which backup a restore takes, and with which brokers, secrets and store the new cluster begins. Pure.
+//! Decides which backup a restore takes, and with which brokers, secrets and store the new cluster
+//! begins. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +31,8 @@ pub(super) enum Objection {
     OnlyPartial(i64),
 }
 
-/// Takes the backup with the id `named`, or else the newest complete one. `all` has each cluster's newest backup first.
+/// Takes the backup with the id `named`, or else the newest complete one. `all` has each cluster's
+/// newest backup first.
 pub(super) fn choose(all: &[&FoundBackup], named: Option<i64>) -> Result<Choice, Objection> {
     let mut best_of_clusters = BTreeMap::new();
     for (at, backup) in all.iter().enumerate() {
@@ -143,7 +145,8 @@ pub(super) fn secrets(request: &RestoreRequest, backup: &Backup) -> Result<Optio
     }
 }
 
-/// B2: the new cluster must not write to the directory `old`, and needs a store if it has tiered topics.
+/// B2: the new cluster must not write to the directory `old`, and needs a store if it has tiered
+/// topics.
 pub(super) fn check_own_store(config: &NodeConfig, image: &MetadataImage, old: &str) -> Result<()> {
     if let Some(url) = &config.remote.url {
         ensure!(

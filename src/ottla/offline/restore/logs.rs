@@ -1,7 +1,7 @@
 //! Downloads this node's replicas, and checks that the store has their tiered records.
 //!
-//! At most `remote.log.reader.threads` chunks are in memory. A log asks for room in the order of its chunks, so the chunk that it has to
-//! write next never waits for a later one.
+//! At most `remote.log.reader.threads` chunks are in memory. A log asks for room in the order of
+//! its chunks, so the chunk that it has to write next never waits for a later one.
 
 use std::cell::Cell;
 use std::cmp::Reverse;
@@ -62,7 +62,8 @@ pub(super) fn settings_of(
     })
 }
 
-/// This node's replicas, with the largest first. Each goes to the directory that has the fewest bytes so far.
+/// This node's replicas, with the largest first. Each goes to the directory that has the fewest
+/// bytes so far.
 pub(super) fn find<'a>(
     backup: &'a Backup,
     image: &MetadataImage,

@@ -171,7 +171,8 @@ fn warnings(plan: &Plan<'_>, image: &MetadataImage, config: &NodeConfig) -> Resu
     Ok(warnings)
 }
 
-/// Names the settings that the restore sets, and the defaults that this node has otherwise than the old ones.
+/// Names the settings that the restore sets, and the defaults that this node has otherwise than the
+/// old ones.
 fn changed_settings(
     plan: &Plan<'_>,
     image: &MetadataImage,

@@ -1,4 +1,5 @@
-//! `--skip-topic`: partitions that are restored without their records. They go on at their ends, so no group is ahead (B1). Pure.
+//! `--skip-topic`: partitions that are restored without their records. They go on at their ends, so
+//! no group is ahead (B1). Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use ottla_remote::backup::Backup;
 use crate::metadata::record::Record;
 use crate::metadata::remote::RemoteLog;
 
-/// Empties the logs that `names` select, each as `TOPIC` or `TOPIC:PARTITION`, and returns the offsets that are lost.
+/// Empties the logs that `names` select, each as `TOPIC` or `TOPIC:PARTITION`, and returns the
+/// offsets that are lost.
 pub(super) fn empty(backup: &mut Backup, names: &[String]) -> Result<Vec<Finding>> {
     let mut topics = BTreeMap::new();
     for record in backup.facts()? {

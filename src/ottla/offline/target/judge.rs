@@ -1,4 +1,5 @@
-//! Decides whether an import or a restore may write to a directory, and what it may delete there. Pure.
+//! Decides whether an import or a restore may write to a directory, and what it may delete there.
+//! Pure.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,8 @@ use ottla_storage::journal;
 
 use crate::offline::import::judge::{LOCK, log_name};
 
-/// The names that a directory may hold and still count as empty. The last is left by a crash during the first write.
+/// The names that a directory may hold and still count as empty. The last is left by a crash during
+/// the first write.
 const HARMLESS: [&str; 4] = ["lost+found", ".DS_Store", LOCK, "meta.properties.copy.tmp"];
 
 /// What a directory's `meta.properties` says.

@@ -1,5 +1,6 @@
-//! Tests of which removals of records are allowed. By default, the log starts at offset 10 and ends at 30, and the high watermark is 20.
-//! The current leader epoch is 5, and the last record is from epoch 3.
+//! Tests of which removals of records are allowed. By default, the log starts at offset 10 and ends
+//! at 30, and the high watermark is 20. The current leader epoch is 5, and the last record is from
+//! epoch 3.
 
 use ottla_metadata::PartitionEpoch;
 use ottla_metadata::remote::RemoteLog;
@@ -51,7 +52,8 @@ fn follower_facts(unclean_epoch: Option<LeaderEpoch>) -> ReplicaFacts {
     }
 }
 
-/// Invariant R11: no records are removed from a log whose offsets (S1), high watermark (R1) or leader epochs (R5) are inconsistent.
+/// Invariant R11: no records are removed from a log whose offsets (S1), high watermark (R1) or
+/// leader epochs (R5) are inconsistent.
 #[test]
 fn s1_r1_r5_r11_removals_are_refused_if_the_log_breaks_an_invariant() {
     let with = |change: fn(&mut ReplicaFacts)| {
@@ -106,10 +108,12 @@ fn r9_a_follower_truncates_committed_records_only_after_an_unclean_election() {
     );
 }
 
-/// With `flush.on.ack`, the controller can elect a leader without comparing the logs, after an epoch without a leader. A follower
-/// whose log skips an epoch therefore backs up the records that it truncates.
+/// With `flush.on.ack`, the controller can elect a leader without comparing the logs, after an
+/// epoch without a leader. A follower whose log skips an epoch therefore backs up the records that
+/// it truncates.
 ///
-/// Regression: such a leader had lost a whole batch, and the other replicas deleted their copies of that batch without a warning.
+/// Regression: such a leader had lost a whole batch, and the other replicas deleted their copies of
+/// that batch without a warning.
 #[test]
 fn r9_truncation_backs_up_flushed_records_if_the_follower_missed_a_leader_epoch() {
     for (flushes_on_ack, last_epoch, fate) in [
@@ -127,8 +131,9 @@ fn r9_truncation_backs_up_flushed_records_if_the_follower_missed_a_leader_epoch(
     }
 }
 
-/// Invariant X1: only the mirror may ask the leader of a mirrored partition to remove records, and only in the current leader epoch (5).
-/// The leader refuses a request from an earlier epoch, and refuses `DeleteRecords`.
+/// Invariant X1: only the mirror may ask the leader of a mirrored partition to remove records, and
+/// only in the current leader epoch (5). The leader refuses a request from an earlier epoch, and
+/// refuses `DeleteRecords`.
 #[test]
 fn x1_only_the_current_mirror_removes_mirrored_records() {
     let mirrored = leader_facts(AllowedWriters::Mirror, false);
@@ -180,7 +185,8 @@ fn t4_a_mirror_reversal_truncates_no_uploaded_record() {
     assert_eq!(cut(14), REFUSED_AS_UNFOUNDED);
 }
 
-/// Invariant T1: a tiered partition deletes local records only below the recorded end of its remote log.
+/// Invariant T1: a tiered partition deletes local records only below the recorded end of its remote
+/// log.
 #[test]
 fn t1_local_records_are_deleted_only_below_the_recorded_remote_log_end() {
     let ask = |is_tiered, epoch: u16, recorded: Option<u32>| {
@@ -200,7 +206,8 @@ fn t1_local_records_are_deleted_only_below_the_recorded_remote_log_end() {
     assert_eq!(ask(false, 5, Some(15)), REFUSED_AS_UNFOUNDED);
 }
 
-/// Invariant T4: a replica must not lead with a local log that ends before the remote log or diverges from it.
+/// Invariant T4: a replica must not lead with a local log that ends before the remote log or
+/// diverges from it.
 #[test]
 fn t4_a_new_leader_sets_aside_a_log_that_does_not_continue_the_remote_log() {
     let ask = |next_epoch: u16, end, last_epoch| {

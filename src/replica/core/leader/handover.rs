@@ -1,10 +1,13 @@
-//! The leader's part of a handover, which is a planned transfer of a partition's leadership to another replica (decision 0051).
+//! The leader's part of a handover, which is a planned transfer of a partition's leadership to
+//! another replica (decision 0051).
 //!
-//! When the controller requests a handover, the leader *drains*: it holds the new writes that a retry would repeat, and answers those that
-//! it has appended. It then proposes an ISR without itself, and the controller elects the successor.
+//! When the controller requests a handover, the leader *drains*: it holds the new writes that a
+//! retry would repeat, and answers those that it has appended. It then proposes an ISR without
+//! itself, and the controller elects the successor.
 //!
-//! If the leader has not changed after [`DRAIN_MAX`], it appends writes again, but treats `acks=1` like `acks=all`. In any case
-//! it consents only when the followers have the writes that it has acknowledged alone.
+//! If the leader has not changed after [`DRAIN_MAX`], it appends writes again, but treats `acks=1`
+//! like `acks=all`. In any case it consents only when the followers have the writes that it has
+//! acknowledged alone.
 
 use std::time::Duration;
 
@@ -16,15 +19,17 @@ use super::Leader;
 use crate::core::effect::{Effects, Settings};
 use crate::core::progress::FollowerProgress;
 
-/// While a leader prepares to hand its leadership over, it makes `acks=1` writes wait for replication, but only if every ISR follower has
-/// fetched within this time. A follower that has not is unlikely to catch up soon. Once the leader has proposed an ISR without itself,
-/// the writes wait in any case.
+/// While a leader prepares to hand its leadership over, it makes `acks=1` writes wait for
+/// replication, but only if every ISR follower has fetched within this time. A follower that has
+/// not is unlikely to catch up soon. Once the leader has proposed an ISR without itself, the writes
+/// wait in any case.
 const RECENT_FETCH_WINDOW: Duration = Duration::from_secs(2);
 
 /// How long a leader may hold writes for a handover.
 const DRAIN_MAX: Duration = Duration::from_secs(2);
-/// How long the leader delays its consent for the appended writes. The rest of [`DRAIN_MAX`] is for the election, because writes that are
-/// released just before it would be appended and then refused.
+/// How long the leader delays its consent for the appended writes. The rest of [`DRAIN_MAX`] is for
+/// the election, because writes that are released just before it would be appended and then
+/// refused.
 const COMMIT_WAIT_MAX: Duration = Duration::from_millis(1500);
 
 /// The controller's request for a handover.
@@ -36,7 +41,8 @@ pub(super) struct Handover {
 }
 
 impl Handover {
-    /// A new leader consents at once. It owes no answers, and it may have consented already while its log was not ready.
+    /// A new leader consents at once. It owes no answers, and it may have consented already while
+    /// its log was not ready.
     pub(super) fn of_new_leader(now: MonoMillis) -> Self {
         Self {
             requested_at: now,
@@ -46,7 +52,8 @@ impl Handover {
 }
 
 impl Leader {
-    /// Notes whether the controller asks for a handover. A repeated request does not extend the time for draining.
+    /// Notes whether the controller asks for a handover. A repeated request does not extend the
+    /// time for draining.
     pub(super) fn set_handover(&mut self, now: MonoMillis, is_requested: bool) {
         let new = Handover {
             requested_at: now,
@@ -71,7 +78,8 @@ impl Leader {
             .all(|id| self.followers.get(&id).is_some_and(|it| is_so(it)))
     }
 
-    /// Whether an `acks=1` write must wait for the followers, because this leader is handing its leadership over to another replica.
+    /// Whether an `acks=1` write must wait for the followers, because this leader is handing its
+    /// leadership over to another replica.
     pub(super) fn must_delay_acks_1_for_handover(&self, now: MonoMillis) -> bool {
         if self.handover.is_none() {
             return false;
@@ -89,8 +97,8 @@ impl Leader {
         let Some(handover) = self.handover else {
             return;
         };
-        // All records count, not only those that a retry would repeat. A follower that has just frozen then leaves the ISR first, instead
-        // of becoming the successor.
+        // All records count, not only those that a retry would repeat. A follower that has just
+        // frozen then leaves the ISR first, instead of becoming the successor.
         let answered_end = if self.isr.meets_min_isr(settings.min_insync_replicas) {
             self.high_watermark()
         } else {
@@ -101,9 +109,10 @@ impl Leader {
         if self.isr.has_pending_proposal() || awaits_answers {
             return;
         }
-        // The next leader must have all acknowledged `acks=1` writes. So wait until they are committed, or until every follower in the
-        // ISR has them. If the ISR has no follower, only a commit is enough: the next leader is then an eligible leader replica (ELR),
-        // which may lack uncommitted records.
+        // The next leader must have all acknowledged `acks=1` writes. So wait until they are
+        // committed, or until every follower in the ISR has them. If the ISR has no follower, only
+        // a commit is enough: the next leader is then an eligible leader replica (ELR), which may
+        // lack uncommitted records.
         let is_committed = self.acks_one_end <= self.high_watermark();
         let is_copied = self.isr_followers().next().is_some()
             && self.all_isr_followers_satisfy(|it| it.log_end() >= Some(self.acks_one_end));

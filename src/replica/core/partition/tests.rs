@@ -1,5 +1,6 @@
-//! Tests of a partition's state machine with a simulated log. Every sequence of events must keep the invariants R1, R2, R4 and R5 of
-//! docs/internals/invariants.md. Each request must be answered exactly once, and a write may succeed only if its records are in the log.
+//! Tests of a partition's state machine with a simulated log. Every sequence of events must keep
+//! the invariants R1, R2, R4 and R5 of docs/internals/invariants.md. Each request must be answered
+//! exactly once, and a write may succeed only if its records are in the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +58,8 @@ struct SimulatedReplica {
     next_ticket: u64,
     flushing_to: Option<Offset>,
     failing: bool,
-    /// Retention deletes the records below this offset, or below the high watermark if that is lower.
+    /// Retention deletes the records below this offset, or below the high watermark if that is
+    /// lower.
     retention: Offset,
     /// The outcome of each request, or `None` while the request is pending.
     answers: BTreeMap<RequestTicket, Option<RequestOutcome>>,
@@ -128,7 +130,8 @@ impl SimulatedReplica {
         }
     }
 
-    /// Checks that `CheckIsr` has no effect while `needs_isr_checks` is false. The driver relies on this to skip the ISR check.
+    /// Checks that `CheckIsr` has no effect while `needs_isr_checks` is false. The driver relies on
+    /// this to skip the ISR check.
     fn assert_unneeded_isr_check_is_noop(&self) {
         if self.partition.needs_isr_checks() {
             return;
@@ -193,7 +196,8 @@ impl SimulatedReplica {
         }
     }
 
-    /// Applies a removal to the simulated log. `decide_removal` must allow every removal that the state machine itself requests.
+    /// Applies a removal to the simulated log. `decide_removal` must allow every removal that the
+    /// state machine itself requests.
     fn apply_removal(&mut self, removal: &Removal) {
         let facts = ReplicaFacts {
             role_state: self.partition.role_state(),
@@ -292,7 +296,8 @@ impl SimulatedReplica {
         });
     }
 
-    /// Simulates a follower's fetch at the offset `at`. `is_eligible` tells whether the follower's broker may join the ISR.
+    /// Simulates a follower's fetch at the offset `at`. `is_eligible` tells whether the follower's
+    /// broker may join the ISR.
     fn fetch(&mut self, follower: i32, at: Offset, is_eligible: bool) {
         self.fetch_with_log_start(follower, Offset::ZERO, at, is_eligible);
     }
@@ -492,8 +497,9 @@ fn apply_step(world: &mut SimulatedReplica, step: &Step) {
     }
 }
 
-/// Simulates the controller's answer to the last ISR proposal. `kind` selects the answer: 0 is `Accepted`, 1 is `NotApplied`, and any
-/// other value is `Ambiguous`. Does nothing if the leader has made no proposal.
+/// Simulates the controller's answer to the last ISR proposal. `kind` selects the answer: 0 is
+/// `Accepted`, 1 is `NotApplied`, and any other value is `Ambiguous`. Does nothing if the leader
+/// has made no proposal.
 fn answer_isr_proposal(world: &mut SimulatedReplica, kind: u8) {
     let Some((at, members)) = world.proposals.last().cloned() else {
         return;
@@ -512,7 +518,8 @@ fn answer_isr_proposal(world: &mut SimulatedReplica, kind: u8) {
     });
 }
 
-/// Makes the replica the leader, runs the steps, and stops the replica. `SimulatedReplica` checks the invariants after each event.
+/// Makes the replica the leader, runs the steps, and stops the replica. `SimulatedReplica` checks
+/// the invariants after each event.
 fn run_steps(settings: Settings, steps: &[Step]) {
     let mut world = SimulatedReplica::new(settings);
     world.lead(leader_metadata(0, 0, &[]));
@@ -524,8 +531,8 @@ fn run_steps(settings: Settings, steps: &[Step]) {
 }
 
 proptest! {
-    /// Random events must keep the invariants that `SimulatedReplica` asserts (R1, R2, R4, R5). Each request is answered once, at the
-    /// latest when the replica stops.
+    /// Random events must keep the invariants that `SimulatedReplica` asserts (R1, R2, R4, R5).
+    /// Each request is answered once, at the latest when the replica stops.
     #[test]
     fn the_invariants_hold_for_any_sequence_of_events(
         min in 1_u32..4,
@@ -564,7 +571,8 @@ fn a_leader_alone_in_the_isr_commits_an_append_at_once() {
     assert_eq!(world.high_watermark(), offset(10));
 }
 
-/// Invariant R7: with `flush.on.ack`, a record is neither visible nor acknowledged until it has been flushed.
+/// Invariant R7: with `flush.on.ack`, a record is neither visible nor acknowledged until it has
+/// been flushed.
 #[test]
 fn with_flush_on_ack_the_answer_waits_for_the_flush() {
     let mut world = SimulatedReplica::new(settings(1, true));
@@ -592,7 +600,8 @@ fn no_write_waits_for_a_flush_after_flush_on_ack_is_turned_off() {
     assert_eq!(world.answers[&write], Some(RequestOutcome::Done));
 }
 
-/// Invariant R3 (KIP-966): while the ISR is below its minimum size, writes with `acks=all` are refused and no records are committed.
+/// Invariant R3 (KIP-966): while the ISR is below its minimum size, writes with `acks=all` are
+/// refused and no records are committed.
 #[test]
 fn the_high_watermark_does_not_advance_below_min_isr() {
     let mut world = SimulatedReplica::new(settings(2, false));
@@ -693,8 +702,8 @@ fn a_record_is_committed_when_every_member_has_fetched_beyond_it() {
     assert_eq!(world.answers[&ticket], Some(RequestOutcome::Done));
 }
 
-/// To join the ISR, a follower must be eligible, and must have reached both the high watermark and the start of the leader epoch. Each
-/// proposal adds one member.
+/// To join the ISR, a follower must be eligible, and must have reached both the high watermark and
+/// the start of the leader epoch. Each proposal adds one member.
 #[test]
 fn a_follower_joins_the_isr_only_after_reaching_the_high_watermark_and_epoch_start() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -711,7 +720,8 @@ fn a_follower_joins_the_isr_only_after_reaching_the_high_watermark_and_epoch_sta
     assert_eq!(world.proposals, [expected]);
     world.fetch(3, offset(10), true);
     assert_eq!(world.proposals.len(), 1, "one change at a time");
-    // The high watermark waits for broker 2 as soon as the leader proposes adding broker 2 to the ISR.
+    // The high watermark waits for broker 2 as soon as the leader proposes adding broker 2 to the
+    // ISR.
     let ticket = world.produce(Acks::All, 100);
     world.fetch(3, offset(20), true);
     assert_eq!(world.answers[&ticket], None);
@@ -719,7 +729,8 @@ fn a_follower_joins_the_isr_only_after_reaching_the_high_watermark_and_epoch_sta
     assert_eq!(world.answers[&ticket], Some(RequestOutcome::Done));
 }
 
-/// KIP-497: the high watermark keeps waiting for a follower until the controller confirms the follower's removal from the ISR.
+/// KIP-497: the high watermark keeps waiting for a follower until the controller confirms the
+/// follower's removal from the ISR.
 #[test]
 fn an_isr_shrink_takes_effect_only_after_the_controller_accepts_it() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -740,7 +751,8 @@ fn an_isr_shrink_takes_effect_only_after_the_controller_accepts_it() {
     assert_eq!(world.answers[&ticket], Some(RequestOutcome::Done));
 }
 
-/// Newer metadata resolve a pending ISR proposal. If the controller's answer to the proposal arrives afterwards, it is ignored.
+/// Newer metadata resolve a pending ISR proposal. If the controller's answer to the proposal
+/// arrives afterwards, it is ignored.
 #[test]
 fn newer_metadata_resolve_a_pending_isr_proposal() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -779,8 +791,8 @@ fn a_follower_caps_the_leaders_high_watermark_at_its_own_log_end() {
     );
 }
 
-/// KIP-101: a follower must keep the records above its own high watermark when the leader epoch changes. They may be committed, because a
-/// follower learns the high watermark one fetch late.
+/// KIP-101: a follower must keep the records above its own high watermark when the leader epoch
+/// changes. They may be committed, because a follower learns the high watermark one fetch late.
 #[test]
 fn a_follower_does_not_truncate_to_its_high_watermark_in_a_new_epoch() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -793,14 +805,16 @@ fn a_follower_does_not_truncate_to_its_high_watermark_in_a_new_epoch() {
     );
 }
 
-/// KIP-279: if the follower's log lacks the epoch that the leader reports, the logs may diverge before that epoch's end offset. The
-/// follower therefore truncates to the end of its own preceding epoch, and fetches again.
+/// KIP-279: if the follower's log lacks the epoch that the leader reports, the logs may diverge
+/// before that epoch's end offset. The follower therefore truncates to the end of its own preceding
+/// epoch, and fetches again.
 #[test]
 fn a_follower_that_lacks_the_reported_epoch_truncates_to_the_end_of_an_earlier_epoch() {
     let mut world = SimulatedReplica::new(settings(1, false));
     world.follow(4);
     world.receive_records(4, 30, 0);
-    // In the follower's log, epoch 1 ends at offset 20 and epoch 3 follows. In the leader's log, epoch 2 ends at offset 25.
+    // In the follower's log, epoch 1 ends at offset 20 and epoch 3 follows. In the leader's log,
+    // epoch 2 ends at offset 25.
     let diverge = |world: &mut SimulatedReplica, at: u16, end: u32, own: (u16, u32)| {
         world.handle(Event::Diverged {
             leader_epoch: epoch(4),
@@ -815,7 +829,8 @@ fn a_follower_that_lacks_the_reported_epoch_truncates_to_the_end_of_an_earlier_e
     assert_eq!(diverge(&mut world, 1, 15, (1, 20)), offset(15));
 }
 
-/// KAFKA-9491: a follower discards its log and continues from the leader's log start. Its high watermark must then rise to that offset.
+/// KAFKA-9491: a follower discards its log and continues from the leader's log start. Its high
+/// watermark must then rise to that offset.
 #[test]
 fn restarting_a_log_resets_its_high_watermark() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -830,7 +845,8 @@ fn restarting_a_log_resets_its_high_watermark() {
     assert_eq!(world.high_watermark(), offset(50), "R1");
 }
 
-/// KIP-841: the leader does not propose a fenced or shutting-down follower for the ISR, even if the follower has caught up.
+/// KIP-841: the leader does not propose a fenced or shutting-down follower for the ISR, even if the
+/// follower has caught up.
 #[test]
 fn an_ineligible_follower_is_not_proposed_for_the_isr() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -842,8 +858,9 @@ fn an_ineligible_follower_is_not_proposed_for_the_isr() {
     assert_eq!(world.proposals.len(), 1);
 }
 
-/// KIP-497: after an ambiguous answer, the leader cannot tell whether the controller has added the follower to the ISR. If the leader
-/// assumed a rejection, the high watermark could advance beyond the log end of an ISR member.
+/// KIP-497: after an ambiguous answer, the leader cannot tell whether the controller has added the
+/// follower to the ISR. If the leader assumed a rejection, the high watermark could advance beyond
+/// the log end of an ISR member.
 #[test]
 fn an_ambiguous_answer_leaves_the_isr_proposal_pending() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -860,8 +877,9 @@ fn an_ambiguous_answer_leaves_the_isr_proposal_pending() {
     assert_eq!(world.answers[&ticket], Some(RequestOutcome::Done));
 }
 
-/// KAFKA-13790: after the controller has accepted an ISR proposal, the leader can still receive metadata from before that change. Those
-/// metadata must not undo the change. The leader must still apply newer metadata, or its ISR would never change again.
+/// KAFKA-13790: after the controller has accepted an ISR proposal, the leader can still receive
+/// metadata from before that change. Those metadata must not undo the change. The leader must still
+/// apply newer metadata, or its ISR would never change again.
 #[test]
 fn only_metadata_newer_than_the_isr_answer_change_the_isr() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -875,7 +893,8 @@ fn only_metadata_newer_than_the_isr_answer_change_the_isr() {
         });
     };
     accept(&mut world, 2);
-    // Let `LAG_MAX` (40 ms) pass, so that the write below waits for broker 2 only if broker 2 is still in the ISR.
+    // Let `LAG_MAX` (40 ms) pass, so that the write below waits for broker 2 only if broker 2 is
+    // still in the ISR.
     world.now = 41;
     world.lead(leader_metadata(1, 1, &[]));
     let ticket = world.produce(Acks::All, 1_000);
@@ -885,7 +904,8 @@ fn only_metadata_newer_than_the_isr_answer_change_the_isr() {
     world.fetch(3, offset(10), true);
     let (at, asked_for) = world.proposals.last().unwrap();
     assert_eq!((at.get(), asked_for), (2, &broker_ids(&[1, 2, 3])));
-    // Apply the metadata of partition epoch 2 again. They are not newer, so the proposal to add broker 3 must stay pending.
+    // Apply the metadata of partition epoch 2 again. They are not newer, so the proposal to add
+    // broker 3 must stay pending.
     world.lead(leader_metadata(1, 2, &[2]));
     world.fetch(2, offset(10), true);
     assert_eq!(world.proposals.len(), 2);
@@ -907,8 +927,9 @@ fn only_metadata_newer_than_the_isr_answer_change_the_isr() {
     );
 }
 
-/// A new leader's high watermark can be below records that the previous leader committed. All such records are below the start of the new
-/// epoch, so a follower must reach that offset before it joins the ISR and can be elected.
+/// A new leader's high watermark can be below records that the previous leader committed. All such
+/// records are below the start of the new epoch, so a follower must reach that offset before it
+/// joins the ISR and can be elected.
 #[test]
 fn a_follower_below_the_epoch_start_cannot_join_the_isr() {
     let mut world = SimulatedReplica::new(settings(2, false));
@@ -922,7 +943,8 @@ fn a_follower_below_the_epoch_start_cannot_join_the_isr() {
     assert_eq!(world.proposals.len(), 1);
 }
 
-/// KIP-279: the leader reports a diverging epoch and its end offset, and the follower truncates. The three cases are:
+/// KIP-279: the leader reports a diverging epoch and its end offset, and the follower truncates.
+/// The three cases are:
 ///
 /// - The follower's log has that epoch.
 /// - It lacks that epoch, but has an earlier one.
@@ -952,7 +974,8 @@ fn a_follower_truncates_to_where_the_logs_diverge() {
     assert_eq!(world.truncations, [offset(25), offset(20), offset(7)]);
 }
 
-/// Invariant R5: a leader becomes a follower only in a later epoch, and then refuses its pending requests.
+/// Invariant R5: a leader becomes a follower only in a later epoch, and then refuses its pending
+/// requests.
 #[test]
 fn a_replaced_leader_follows_and_refuses_its_pending_requests() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -974,8 +997,9 @@ fn a_replaced_leader_follows_and_refuses_its_pending_requests() {
     assert!(world.leader_state().is_ok());
 }
 
-/// The high watermark also waits for a follower that has caught up but is not yet in the ISR, so that the follower can join the ISR
-/// under load. Once that follower is fenced, the high watermark must advance without it.
+/// The high watermark also waits for a follower that has caught up but is not yet in the ISR, so
+/// that the follower can join the ISR under load. Once that follower is fenced, the high watermark
+/// must advance without it.
 #[test]
 fn a_fenced_follower_does_not_delay_commits() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -993,8 +1017,9 @@ fn a_fenced_follower_does_not_delay_commits() {
     assert_eq!(world.answers[&ticket], Some(RequestOutcome::Done));
 }
 
-/// The broker checks a follower's fetch and finds the follower eligible for the ISR. The follower is then fenced before the fetch reaches
-/// the partition. This outdated fetch must not make the follower eligible again.
+/// The broker checks a follower's fetch and finds the follower eligible for the ISR. The follower
+/// is then fenced before the fetch reaches the partition. This outdated fetch must not make the
+/// follower eligible again.
 #[test]
 fn an_outdated_fetch_does_not_make_a_fenced_follower_eligible() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -1012,7 +1037,8 @@ fn an_outdated_fetch_does_not_make_a_fenced_follower_eligible() {
     assert!(world.proposals.is_empty(), "nor is it let in");
 }
 
-/// Once the controller has removed a follower from the ISR, the high watermark stops waiting for it, even if it had caught up.
+/// Once the controller has removed a follower from the ISR, the high watermark stops waiting for
+/// it, even if it had caught up.
 #[test]
 fn a_follower_removed_from_the_isr_does_not_delay_commits() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -1036,7 +1062,8 @@ fn a_rejected_isr_expansion_does_not_delay_commits() {
     assert_eq!(world.answers[&ticket], Some(RequestOutcome::Done));
 }
 
-/// Regression: an idle partition kept timed-out requests until its next event. The periodic ISR check must fail such requests.
+/// Regression: an idle partition kept timed-out requests until its next event. The periodic ISR
+/// check must fail such requests.
 #[test]
 fn an_isr_check_times_out_expired_requests() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -1050,8 +1077,9 @@ fn an_isr_check_times_out_expired_requests() {
     assert_eq!(world.answers[&late], Some(timed_out));
 }
 
-/// A broker that leads in epoch 1 and again in epoch 3 must discard its followers' recorded progress, because a follower may have
-/// truncated its log under the leader of epoch 2. From epoch 1 to epoch 2, the progress carries over.
+/// A broker that leads in epoch 1 and again in epoch 3 must discard its followers' recorded
+/// progress, because a follower may have truncated its log under the leader of epoch 2. From epoch
+/// 1 to epoch 2, the progress carries over.
 #[test]
 fn follower_progress_carries_over_only_to_the_next_epoch() {
     for (next, committed) in [(2, 10), (3, 0)] {
@@ -1091,7 +1119,8 @@ fn delete_records_waits_for_every_isr_member() {
     );
 }
 
-/// A follower that missed a `DeleteRecords` must delete the records before it joins the ISR. Otherwise it could serve them as leader.
+/// A follower that missed a `DeleteRecords` must delete the records before it joins the ISR.
+/// Otherwise it could serve them as leader.
 #[test]
 fn a_follower_joins_the_isr_only_after_adopting_the_leaders_log_start() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -1110,8 +1139,9 @@ fn a_follower_joins_the_isr_only_after_adopting_the_leaders_log_start() {
     assert_eq!(world.proposals.len(), 1);
 }
 
-/// `NOT_ENOUGH_REPLICAS` tells a client that its batch was not written, so the client sends it again. A batch that is already in the log
-/// must therefore never get that error, even if the ISR shrinks below its minimum.
+/// `NOT_ENOUGH_REPLICAS` tells a client that its batch was not written, so the client sends it
+/// again. A batch that is already in the log must therefore never get that error, even if the ISR
+/// shrinks below its minimum.
 #[test]
 fn the_not_enough_replicas_error_is_never_returned_after_the_append() {
     let mut world = SimulatedReplica::new(settings(2, false));
@@ -1130,8 +1160,9 @@ fn the_not_enough_replicas_error_is_never_returned_after_the_append() {
     assert_eq!(world.answers[&ticket], Some(undecided));
 }
 
-/// Invariants X1 and T4: clients cannot write to a mirrored log, or in a leader epoch for which tiered storage has blocked writes.
-/// `held` is the last blocked epoch, and the leader is in epoch 5.
+/// Invariants X1 and T4: clients cannot write to a mirrored log, or in a leader epoch for which
+/// tiered storage has blocked writes. `held` is the last blocked epoch, and the leader is in
+/// epoch 5.
 #[test]
 fn x1_t4_client_writes_are_refused_in_a_mirrored_log_or_a_blocked_epoch() {
     let mirrored = RequestOutcome::Refused(Refusal::Mirrored);

@@ -1,4 +1,5 @@
-//! Avro schemas as people and connectors write them: comments, the order of definitions, defaults, decimals and wide unions.
+//! Avro schemas as people and connectors write them: comments, the order of definitions, defaults,
+//! decimals and wide unions.
 
 use serde_json::{Value, json};
 
@@ -43,7 +44,8 @@ fn avro_comments_are_ignored_outside_strings() {
     }
 }
 
-/// Other clients and earlier releases read the canonical text, and they need each definition at the first use.
+/// Other clients and earlier releases read the canonical text, and they need each definition at the
+/// first use.
 #[test]
 fn an_avro_type_may_be_used_before_its_definition() {
     let id = fixed("Id", 1);
@@ -60,7 +62,8 @@ fn an_avro_type_may_be_used_before_its_definition() {
             pair("shop.R", &item(&shop_id), &id),
             pair("shop.R", &item(&fixed("shop.Id", 1)), &shop_id),
         ),
-        // Each use keeps its meaning, although `shop.Id` now comes first and hides the `Id` without a namespace.
+        // Each use keeps its meaning, although `shop.Id` now comes first and hides the `Id` without
+        // a namespace.
         (
             pair(
                 "shop.R",
@@ -177,7 +180,8 @@ fn with_default(field: &Value, default: &Value) -> Value {
     json!({"type": "record", "name": "R", "fields": [{"name": "a", "type": field, "default": default}]})
 }
 
-/// A `string` with the default null once passed the check, although no reader could read the old records.
+/// A `string` with the default null once passed the check, although no reader could read the old
+/// records.
 #[test]
 fn only_an_avro_default_that_fits_its_type_counts() {
     let old = avro(&json!({"type": "record", "name": "R", "fields": []}));
@@ -299,7 +303,8 @@ fn an_invalid_avro_decimal_also_takes_base64() {
     fails(encode(&valid, "ew=="), "a decimal string");
 }
 
-/// Each of the writer's branches was once compared with each of the reader's, which exceeded the limit of steps.
+/// Each of the writer's branches was once compared with each of the reader's, which exceeded the
+/// limit of steps.
 #[test]
 fn wide_avro_unions_are_compared_by_name() {
     let union = |pattern: &str, count: usize| {

@@ -1,4 +1,5 @@
-//! The key of an Avro schema. The proof `schemas/java-finds-avro` checks the same property with Java's own printer.
+//! The key of an Avro schema. The proof `schemas/java-finds-avro` checks the same property with
+//! Java's own printer.
 
 use std::collections::HashSet;
 
@@ -262,7 +263,8 @@ fn the_avro_key_has_all_that_java_keeps() {
     }
 }
 
-/// Java prints the main type of a reference by name, and defines the other types of the reference again.
+/// Java prints the main type of a reference by name, and defines the other types of the reference
+/// again.
 #[test]
 fn the_avro_key_does_not_depend_on_which_document_defines_a_type() {
     let id = |size: usize| json!({"type": "fixed", "name": "Id", "size": size});

@@ -104,7 +104,8 @@ fn different_formats_are_incompatible() {
     );
 }
 
-/// `list` first passes on the assumption that `item` does, inside an alternative that is then discarded.
+/// `list` first passes on the assumption that `item` does, inside an alternative that is then
+/// discarded.
 #[test]
 fn a_failed_assumption_about_a_cycle_is_withdrawn() {
     let schema = |first, maximum| {

@@ -7,7 +7,8 @@ use ottla_schema::Message::{First, Indexes, Named};
 use ottla_schema::indexes::doubt;
 use ottla_schema::{Format, Schema};
 
-/// Python's index 1 is `Charge`, and Java's is `Refund`. A refund of 70 was shown as a charge of 70.
+/// Python's index 1 is `Charge`, and Java's is `Refund`. A refund of 70 was shown as a charge
+/// of 70.
 #[test]
 fn a_record_that_fits_two_messages_is_not_guessed() {
     let unknown_field = b"\x08\x46\x48\x01".as_slice();

@@ -9,7 +9,8 @@ use ottla_schema::{Import, Schema, identity};
 
 const DRAFT_2020: &str = "https://json-schema.org/draft/2020-12/schema";
 
-/// Validation used to decline dynamic references and most `unevaluated` keywords, and let the wrong `$id` change the base URI.
+/// Validation used to decline dynamic references and most `unevaluated` keywords, and let the wrong
+/// `$id` change the base URI.
 #[test]
 fn validation_follows_the_specification() {
     let cases: Value = include_str!("validation.json").parse().unwrap();
@@ -53,7 +54,8 @@ fn a_schema_extends_the_dynamic_anchor_of_its_reference() {
     );
 }
 
-/// Earlier releases have registered these, although the specification gives their references no target.
+/// Earlier releases have registered these, although the specification gives their references no
+/// target.
 #[test]
 fn references_that_resolve_only_leniently_stay_valid() {
     let inner = json!({"a": {"type": "string"}});

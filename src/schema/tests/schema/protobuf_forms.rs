@@ -1,4 +1,5 @@
-//! Protobuf schemas that Confluent's registry accepts. They were refused as long as registering needed the approval of a compiler.
+//! Protobuf schemas that Confluent's registry accepts. They were refused as long as registering
+//! needed the approval of a compiler.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost::Message as _;
@@ -311,7 +312,8 @@ fn a_missing_reference_can_be_added_in_the_next_version() {
     both_ways(&stored, &value, b"\x0a\x03\x0a\x01x");
 }
 
-/// Python's serializer counts this file as built in, and its producers could always register such a schema.
+/// Python's serializer counts this file as built in, and its producers could always register such a
+/// schema.
 #[test]
 fn a_descriptor_needs_no_reference_to_localized_text() {
     let source = proto3(
@@ -321,7 +323,8 @@ fn a_descriptor_needs_no_reference_to_localized_text() {
     assert!(flaw(&parse(&source.serialized().unwrap())).is_none());
 }
 
-/// The parser copies the options for each range, and the name of an extended message for each field.
+/// The parser copies the options for each range, and the name of an extended message for each
+/// field.
 #[test]
 fn what_the_parser_copies_is_limited() {
     let ranges = vec!["1"; 1000].join(",");
@@ -349,7 +352,8 @@ fn an_open_bracket_does_not_lift_the_limit_on_copies() {
     );
 }
 
-/// The library panics if a standard option has another type, and a message can stand for a part of the package's name.
+/// The library panics if a standard option has another type, and a message can stand for a part of
+/// the package's name.
 #[test]
 fn a_nested_message_does_not_redefine_the_standard_options() {
     let schema = parse(

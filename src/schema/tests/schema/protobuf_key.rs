@@ -1,4 +1,5 @@
-//! The key of a Protobuf schema, against a model of Java's printers. The proof `schemas/java-finds-protobuf` uses the real Wire.
+//! The key of a Protobuf schema, against a model of Java's printers. The proof
+//! `schemas/java-finds-protobuf` uses the real Wire.
 
 use ottla_schema::identity::{has_same_indexes, key};
 use ottla_schema::{Format, Schema};
@@ -113,7 +114,8 @@ fn print(members: &[Member], printer: Printer, label: &str) -> String {
     lines.join("\n")
 }
 
-/// Java prints the oneofs of a message after its other fields, and a lookup of that text failed with 40403.
+/// Java prints the oneofs of a message after its other fields, and a lookup of that text failed
+/// with 40403.
 #[test]
 fn whatever_java_prints_has_the_key_of_the_registered_schema() {
     let mut reordered = 0;

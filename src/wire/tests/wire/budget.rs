@@ -97,7 +97,8 @@ fn an_honest_array_is_counted() {
     assert!((2 * 40..=128).contains(&allocated), "{allocated}");
 }
 
-/// A string that is not UTF-8 is copied, at up to three times its size. Beside an array that has used the budget up, that is too much.
+/// A string that is not UTF-8 is copied, at up to three times its size. Beside an array that has
+/// used the budget up, that is too much.
 #[test]
 fn copied_strings_are_paid_out_of_the_budget() {
     let case = metadata_v0();

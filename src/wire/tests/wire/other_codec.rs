@@ -1,5 +1,6 @@
 //! Our bytes are those of another implementation: the crate kafka-protocol 0.18, generated from
-//! Kafka 4.1. The versions that it lacks are compared with Kafka's own classes in tests/clients/codec.
+//! Kafka 4.1. The versions that it lacks are compared with Kafka's own classes in
+//! tests/clients/codec.
 
 use std::collections::BTreeSet;
 

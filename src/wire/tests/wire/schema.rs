@@ -80,7 +80,8 @@ pub(crate) struct Struct {
     pub(crate) fields: Vec<Field>,
 }
 
-/// A request, a response, a header or data: its own struct first, then those it uses, in order of use.
+/// A request, a response, a header or data: its own struct first, then those it uses, in order of
+/// use.
 #[derive(Clone, Debug)]
 pub(crate) struct Message {
     pub(crate) valid: Versions,

@@ -1,5 +1,6 @@
-//! Decides whether a log may be flushed by copying its new batches to the [write-ahead log](crate::write_ahead). Also tracks how much of
-//! the log has been made durable in that way.
+//! Decides whether a log may be flushed by copying its new batches to the
+//! [write-ahead log](crate::write_ahead). Also tracks how much of the log has been made durable in
+//! that way.
 
 use std::io;
 use std::ops::Range;
@@ -12,7 +13,8 @@ use crate::segment::file::SegmentFile;
 use crate::view::LogView;
 use crate::write_ahead::ENTRY_PAYLOAD_BYTES_MAX;
 
-/// The batches that were appended to the active segment since the last flush. Copying them to the write-ahead log makes them durable.
+/// The batches that were appended to the active segment since the last flush. Copying them to the
+/// write-ahead log makes them durable.
 #[derive(Debug)]
 pub(crate) struct UnflushedBatches {
     pub(crate) file: Arc<SegmentFile>,
@@ -26,13 +28,15 @@ pub(crate) struct UnflushedBatches {
 }
 
 impl LogShared {
-    /// Describes the unflushed bytes of `view`, for copying into the write-ahead log. Returns `None` if the log's own files must be synced
-    /// instead, for example because there are more than `ENTRY_PAYLOAD_BYTES_MAX` such bytes.
+    /// Describes the unflushed bytes of `view`, for copying into the write-ahead log. Returns
+    /// `None` if the log's own files must be synced instead, for example because there are more
+    /// than `ENTRY_PAYLOAD_BYTES_MAX` such bytes.
     pub(crate) fn unflushed_batches(&self, view: &LogView) -> Option<UnflushedBatches> {
         let durable = self.lock();
         let FlushPosition { base, size, .. } = durable.flushed;
-        // A segment's first flush cannot use the write-ahead log, because it must also sync the directory entry and the earlier segments.
-        // The same holds for the first flush after a truncation, since a truncation starts a new active segment.
+        // A segment's first flush cannot use the write-ahead log, because it must also sync the
+        // directory entry and the earlier segments. The same holds for the first flush after a
+        // truncation, since a truncation starts a new active segment.
         let is_segment_durable =
             durable.generation == view.generation && durable.synced.is_inside_active_segment(view);
         let are_epochs_durable =
@@ -51,7 +55,8 @@ impl LogShared {
         })
     }
 
-    /// Advances the flushed offset after the write-ahead log has made `unflushed` durable. Does nothing if the log was truncated meanwhile.
+    /// Advances the flushed offset after the write-ahead log has made `unflushed` durable. Does
+    /// nothing if the log was truncated meanwhile.
     pub(crate) fn finish_write_ahead_flush(&self, unflushed: &UnflushedBatches) {
         let mut durable = self.lock();
         if durable.generation == unflushed.generation {
@@ -63,12 +68,14 @@ impl LogShared {
         }
     }
 
-    /// Raises the recovery point after the segment at `base` was synced. The caller must ensure that no flush ran during that sync.
+    /// Raises the recovery point after the segment at `base` was synced. The caller must ensure
+    /// that no flush ran during that sync.
     pub(crate) fn raise_recovery_point_after_sync(&self, base: Offset) -> io::Result<()> {
         let mut durable = self.lock();
         let view = self.view.load();
-        // Do nothing if `view` is outdated. That happens when a truncation has written its journal record but not yet published its view
-        // of the log. A journal record built from the outdated view would supersede the truncation's record.
+        // Do nothing if `view` is outdated. That happens when a truncation has written its journal
+        // record but not yet published its view of the log. A journal record built from the
+        // outdated view would supersede the truncation's record.
         let is_view_current = durable.generation == view.generation;
         let has_advanced = durable.flushed.base == base && durable.synced.end < durable.flushed.end;
         if self.is_closed() || !is_view_current || !has_advanced {

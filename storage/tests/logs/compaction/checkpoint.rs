@@ -1,7 +1,7 @@
 //! Tests of `cleaner-offset-checkpoint`, which records up to which offset each log is compacted.
 //!
-//! An entry must never apply to another log, or to records appended after a truncation. Otherwise the cleaner would treat uncompacted
-//! records as compacted, and keep older values of their keys.
+//! An entry must never apply to another log, or to records appended after a truncation. Otherwise
+//! the cleaner would treat uncompacted records as compacted, and keep older values of their keys.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::support::*;
 
 use super::support::*;
 
-/// Appends 40 values for one key, and seals their segments. Compaction keeps only the last value, unless the cleaner's checkpoint wrongly
-/// says that these offsets are already compacted.
+/// Appends 40 values for one key, and seals their segments. Compaction keeps only the last value,
+/// unless the cleaner's checkpoint wrongly says that these offsets are already compacted.
 fn write_one_key_repeatedly(log: &mut PartitionLog, bench: &Bench) {
     for round in 0..40 {
         append_keyed(log, &[("a", Some(&format!("value {round}")))]);
@@ -45,8 +45,8 @@ fn read_cleaner_checkpoint(disk: &SimDisk) -> String {
     String::from_utf8(text.unwrap()).unwrap()
 }
 
-/// Regression: after a topic was recreated and the node restarted, the new log inherited the old log's cleaned offset, because the
-/// cleaner's checkpoint file identifies logs by name.
+/// Regression: after a topic was recreated and the node restarted, the new log inherited the old
+/// log's cleaned offset, because the cleaner's checkpoint file identifies logs by name.
 #[test]
 fn a_recreated_log_does_not_inherit_the_cleaned_offset() {
     let (disk, bench, mut log) = open(&config());
@@ -68,8 +68,8 @@ fn a_recreated_log_does_not_inherit_the_cleaned_offset() {
     assert_eq!(offsets_of_key(&read_records(&log), "a"), [39]);
 }
 
-/// A replica that is reassigned to another broker and back gets a new log with the same `LogKey`. The cleaner's checkpoint for the deleted
-/// log must not apply to the new log.
+/// A replica that is reassigned to another broker and back gets a new log with the same `LogKey`.
+/// The cleaner's checkpoint for the deleted log must not apply to the new log.
 #[test]
 fn a_log_recreated_with_the_same_key_is_compacted_from_its_start() {
     let (_disk, bench, mut log) = open(&config());
@@ -82,7 +82,8 @@ fn a_log_recreated_with_the_same_key_is_compacted_from_its_start() {
     assert_eq!(offsets_of_key(&read_records(&log), "a"), [39]);
 }
 
-/// The checkpoint file has entries for partitions 0 and 1, but the data directory has only partition 0. Startup drops the other entry.
+/// The checkpoint file has entries for partitions 0 and 1, but the data directory has only
+/// partition 0. Startup drops the other entry.
 #[test]
 fn the_checkpoint_entry_of_an_unknown_log_is_dropped_at_startup() {
     let (disk, bench, log) = open(&config());
@@ -98,8 +99,9 @@ fn the_checkpoint_entry_of_an_unknown_log_is_dropped_at_startup() {
     );
 }
 
-/// Regression: a crash after a truncation, but before the cleaner's checkpoint was updated, left the checkpointed offset above the log end.
-/// New records below the checkpointed offset then counted as already compacted.
+/// Regression: a crash after a truncation, but before the cleaner's checkpoint was updated, left
+/// the checkpointed offset above the log end. New records below the checkpointed offset then
+/// counted as already compacted.
 #[test]
 fn a_crash_during_truncation_marks_no_dirty_range_as_clean() {
     let mut cuts = 0;

@@ -32,7 +32,8 @@ fn sleep_millis(millis: u64) {
     thread::sleep(Duration::from_millis(millis));
 }
 
-/// Starts one cleaner thread for the data directory of `bench`. The directory has no I/O thread, so the test must run the directory's jobs.
+/// Starts one cleaner thread for the data directory of `bench`. The directory has no I/O thread, so
+/// the test must run the directory's jobs.
 fn start_cleaner(bench: Bench) -> RunningCleaner {
     let config = CleanerConfig {
         threads: 1,
@@ -55,8 +56,9 @@ fn start_cleaner(bench: Bench) -> RunningCleaner {
 }
 
 impl RunningCleaner {
-    /// Answers the cleaner's requests to `logs` and runs the directory's I/O jobs, as a broker would, until `is_done` returns true. Returns
-    /// false if that has not happened after about 20 seconds.
+    /// Answers the cleaner's requests to `logs` and runs the directory's I/O jobs, as a broker
+    /// would, until `is_done` returns true. Returns false if that has not happened after about 20
+    /// seconds.
     fn answer_cleaner_requests_until(
         &self,
         logs: &mut [&mut PartitionLog],
@@ -84,8 +86,9 @@ fn start_with_reserved_disk_space() -> (SimDisk, Bench) {
     (disk, bench.unwrap())
 }
 
-/// Regression: the cleaner kept retrying the dirtiest log although the disk had no room for a compacted copy of its segments. No other log
-/// was compacted. Writing the copy could also use up the last free space, so that appends failed.
+/// Regression: the cleaner kept retrying the dirtiest log although the disk had no room for a
+/// compacted copy of its segments. No other log was compacted. Writing the copy could also use up
+/// the last free space, so that appends failed.
 #[test]
 fn a_log_too_large_to_copy_does_not_starve_the_others() {
     let (disk, bench) = start_with_reserved_disk_space();
@@ -147,7 +150,8 @@ fn the_cleaner_skips_a_full_disk() {
     running.cleaner.stop();
 }
 
-/// Simulates a hung disk. The log accepts the cleaner's compacted segments, but the I/O jobs that would rename their files never run.
+/// Simulates a hung disk. The log accepts the cleaner's compacted segments, but the I/O jobs that
+/// would rename their files never run.
 struct HungDisk<'a> {
     log: &'a mut PartitionLog,
     bench: &'a Bench,
@@ -176,8 +180,8 @@ impl Waiting for HungDisk<'_> {
     }
 }
 
-/// Regression: on a hung disk, the cleaner's thread waited forever for compacted segments to be renamed into place. That stopped compaction
-/// in all data directories.
+/// Regression: on a hung disk, the cleaner's thread waited forever for compacted segments to be
+/// renamed into place. That stopped compaction in all data directories.
 #[test]
 fn a_hung_disk_does_not_block_the_cleaner() {
     for goes_offline in [false, true] {
@@ -198,7 +202,8 @@ fn a_hung_disk_does_not_block_the_cleaner() {
         if goes_offline {
             assert!(hanging.pauses <= 2, "{} pauses", hanging.pauses);
         } else {
-            // The disk recovers and the pending renames complete. The next cleaning round compacts the rest of the log.
+            // The disk recovers and the pending renames complete. The next cleaning round compacts
+            // the rest of the log.
             bench.dir.run_pending();
             clean_once(&mut log, &bench);
             assert_eq!(offsets_of_key(&read_records(&log), "a"), [39]);

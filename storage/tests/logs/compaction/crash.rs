@@ -1,4 +1,5 @@
-//! Tests of crashes during compaction: at every change that a cleaning round makes to the disk, and in random sequences of operations.
+//! Tests of crashes during compaction: at every change that a cleaning round makes to the disk, and
+//! in random sequences of operations.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,11 +14,13 @@ use crate::support::*;
 
 use super::support::*;
 
-/// Invariant S6: whichever of the cleaner's disk operations a power failure interrupts, the log still has the latest value of each key.
-/// Every record in the recovered log was also in the log before the crash.
+/// Invariant S6: whichever of the cleaner's disk operations a power failure interrupts, the log
+/// still has the latest value of each key. Every record in the recovered log was also in the log
+/// before the crash.
 #[test]
 fn a_crash_at_any_step_of_cleaning_keeps_each_keys_latest_value() {
-    // A larger segment size makes the cleaner merge small segments, so that one compacted segment replaces several files.
+    // A larger segment size makes the cleaner merge small segments, so that one compacted segment
+    // replaces several files.
     let larger = SegmentConfig {
         bytes: 3000,
         ..config().segment.clone()
@@ -87,8 +90,8 @@ fn a_crash_at_any_step_of_cleaning_keeps_each_keys_latest_value() {
     assert!(steps > 150, "{steps} steps");
 }
 
-/// A model of the log, with the records that it would hold without compaction. Each key's latest value must be the same in the real log
-/// as in `appended`.
+/// A model of the log, with the records that it would hold without compaction. Each key's latest
+/// value must be the same in the real log as in `appended`.
 #[derive(Debug, Default)]
 struct ExpectedLog {
     appended: Vec<StoredRecord>,
@@ -116,7 +119,8 @@ impl ExpectedLog {
     }
 }
 
-/// Simulates one run of the broker. It recovers the log, then appends, compacts and reopens at random, and ends without a clean shutdown.
+/// Simulates one run of the broker. It recovers the log, then appends, compacts and reopens at
+/// random, and ends without a clean shutdown.
 fn run_random_operations_until_crash(
     disk: &SimDisk,
     model: &mut ExpectedLog,
@@ -182,7 +186,8 @@ fn run_random_operations_until_crash(
     }
 }
 
-/// Invariant S6: compaction keeps the latest value of each key across power failures. A power failure may lose only unflushed records.
+/// Invariant S6: compaction keeps the latest value of each key across power failures. A power
+/// failure may lose only unflushed records.
 #[test]
 fn random_operations_and_crashes_keep_each_keys_latest_flushed_value() {
     let seeds = std::env::var("OTTLA_SEEDS").ok();

@@ -1,4 +1,5 @@
-//! Tests of how the log cleaner reports failed compactions, and the progress of a running compaction.
+//! Tests of how the log cleaner reports failed compactions, and the progress of a running
+//! compaction.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Tests that the cleaner removes expired tombstones and transaction markers even from an idle log, and then stops cleaning that log.
+//! Tests that the cleaner removes expired tombstones and transaction markers even from an idle log,
+//! and then stops cleaning that log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use super::support::*;
 use super::transactions::{end_txn, txn_batch, txn_markers};
 use crate::support::*;
 
-/// Runs cleaning rounds until the log is no longer due for compaction. Returns the number of rounds.
+/// Runs cleaning rounds until the log is no longer due for compaction. Returns the number of
+/// rounds.
 fn compact_until_no_pass_is_due(log: &mut PartitionLog, bench: &Bench) -> usize {
     let compacted = find_compacted_log(bench, log.key());
     for rounds in 0..5 {
@@ -31,7 +33,8 @@ fn append_tombstone_and_compact(log: &mut PartitionLog, bench: &Bench) {
     assert_eq!(compact_until_no_pass_is_due(log, bench), 1);
 }
 
-/// Regression: only uncompacted records triggered a cleaning round, so an expired tombstone stayed until more records were appended.
+/// Regression: only uncompacted records triggered a cleaning round, so an expired tombstone stayed
+/// until more records were appended.
 #[test]
 fn an_expired_tombstone_triggers_cleaning_even_after_the_log_is_reopened() {
     for is_reopened in [false, true] {
@@ -61,7 +64,8 @@ fn an_expired_tombstone_triggers_cleaning_even_after_the_log_is_reopened() {
     }
 }
 
-/// Regression: the cleaner read the whole log again after each leader change that truncated a record.
+/// Regression: the cleaner read the whole log again after each leader change that truncated a
+/// record.
 #[test]
 fn a_truncation_above_the_compacted_offsets_does_not_trigger_cleaning() {
     let (_disk, bench, mut log) = open(&config());
@@ -75,7 +79,8 @@ fn a_truncation_above_the_compacted_offsets_does_not_trigger_cleaning() {
     assert_eq!(compact_until_no_pass_is_due(&mut log, &bench), 0);
 }
 
-/// Invariant R10: a tombstone is kept until every replica has compacted its own log beyond the tombstone's offset.
+/// Invariant R10: a tombstone is kept until every replica has compacted its own log beyond the
+/// tombstone's offset.
 #[test]
 fn a_tombstone_that_another_replica_needs_does_not_trigger_cleaning() {
     let (_disk, bench, mut log) = open(&config());
@@ -125,8 +130,9 @@ fn an_idle_log_is_cleaned_to_its_end_whatever_its_dirty_ratio_is() {
     };
     let day = Duration::from_hours(24);
     let week = config.segment.age;
-    // Count the cleaning rounds after each of five waits. Cleaning starts after a week, when the active segment rolls.
-    // The first round removes the deleted and aborted values, the second the tombstone, and the third the abort markers.
+    // Count the cleaning rounds after each of five waits. Cleaning starts after a week, when the
+    // active segment rolls. The first round removes the deleted and aborted values, the second the
+    // tombstone, and the third the abort markers.
     assert_eq!(
         [day, week, day, day, week].map(&mut rounds_after),
         [0, 1, 1, 1, 0]
@@ -139,7 +145,8 @@ fn an_idle_log_is_cleaned_to_its_end_whatever_its_dirty_ratio_is() {
     assert_eq!(txn_markers(&log), []);
 }
 
-/// This imitates `__consumer_offsets` and `__transaction_state`, whose keys are constantly created and deleted.
+/// This imitates `__consumer_offsets` and `__transaction_state`, whose keys are constantly created
+/// and deleted.
 #[test]
 fn a_steady_churn_of_keys_and_transactions_does_not_grow_the_log() {
     let (_disk, bench, mut log) = open(&config());

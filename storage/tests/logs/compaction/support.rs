@@ -1,4 +1,5 @@
-//! Helpers for the log cleaner's tests. They append keyed records, compact the log on the test's own thread, and read the result.
+//! Helpers for the log cleaner's tests. They append keyed records, compact the log on the test's
+//! own thread, and read the result.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -70,7 +71,8 @@ pub(super) fn append_until_roll(log: &mut PartitionLog) {
     }
 }
 
-/// Makes the sealed segments eligible for compaction: raises the high watermark to the log end, flushes, and stores the recovery point.
+/// Makes the sealed segments eligible for compaction: raises the high watermark to the log end,
+/// flushes, and stores the recovery point.
 pub fn commit_and_flush(log: &mut PartitionLog, bench: &Bench) {
     log.note_high_watermark(log.log_end());
     log.request_flush();
@@ -91,12 +93,13 @@ pub fn cleaner_tools() -> CleanTools {
 
 pub(super) type CleanerWaitHook<'a> = dyn FnMut(&mut PartitionLog, &Bench, u32) + 'a;
 
-/// Stands in for the broker's other threads. Whenever the cleaner waits, this answers the cleaner's requests to `log` and runs the data
-/// directory's pending I/O jobs.
+/// Stands in for the broker's other threads. Whenever the cleaner waits, this answers the cleaner's
+/// requests to `log` and runs the data directory's pending I/O jobs.
 pub(super) struct CleanerRequestResponder<'a> {
     pub(super) log: &'a mut PartitionLog,
     pub(super) bench: &'a Bench,
-    /// A hook that runs each time the cleaner waits, before the log answers the cleaner. Its last argument counts the waits, from 1.
+    /// A hook that runs each time the cleaner waits, before the log answers the cleaner. Its last
+    /// argument counts the waits, from 1.
     pub(super) before: Box<CleanerWaitHook<'a>>,
     pub(super) count: u32,
 }
@@ -193,7 +196,8 @@ pub(super) fn read_records(log: &PartitionLog) -> Vec<StoredRecord> {
     found
 }
 
-/// Maps each key to the offset and value of its last record. A key whose last record is a tombstone is left out.
+/// Maps each key to the offset and value of its last record. A key whose last record is a tombstone
+/// is left out.
 pub(super) fn latest_value_by_key(records: &[StoredRecord]) -> BTreeMap<String, (i64, String)> {
     let mut latest = BTreeMap::new();
     for StoredRecord { offset, key, value } in records {

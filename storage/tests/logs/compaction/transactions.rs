@@ -1,5 +1,5 @@
-//! Tests of compacting transactions. Aborted records are removed, committed records are compacted normally, and the records of open
-//! transactions are kept.
+//! Tests of compacting transactions. Aborted records are removed, committed records are compacted
+//! normally, and the records of open transactions are kept.
 
 use std::time::Duration;
 
@@ -46,7 +46,8 @@ pub(super) fn end_txn(log: &mut PartitionLog, id: i64, is_commit: bool) {
     log.append_as_follower(&bytes, arrival().now).unwrap();
 }
 
-/// For each transaction marker in the log, returns its producer id, its offset, and whether it has a delete horizon.
+/// For each transaction marker in the log, returns its producer id, its offset, and whether it has
+/// a delete horizon.
 pub(super) fn txn_markers(log: &PartitionLog) -> Vec<(i64, i64, bool)> {
     let control = read_batches(log)
         .into_iter()
@@ -62,8 +63,8 @@ pub(super) fn txn_markers(log: &PartitionLog) -> Vec<(i64, i64, bool)> {
     control.map(of).collect()
 }
 
-/// The cleaner leaves an open transaction alone. For an aborted transaction, it removes the records first, and the abort marker in a later
-/// cleaning round.
+/// The cleaner leaves an open transaction alone. For an aborted transaction, it removes the records
+/// first, and the abort marker in a later cleaning round.
 #[test]
 fn aborted_records_are_removed_first_and_their_marker_later() {
     let (_disk, bench, mut log) = open(&config());
@@ -91,7 +92,8 @@ fn aborted_records_are_removed_first_and_their_marker_later() {
     .unwrap();
     end_txn(&mut log, 1, false);
     end_txn(&mut log, 2, true);
-    // Producer 3's record is in a segment that will be compacted, but its abort marker is in the next segment.
+    // Producer 3's record is in a segment that will be compacted, but its abort marker is in the
+    // next segment.
     append(
         &mut log,
         epoch(1),
@@ -124,7 +126,8 @@ fn aborted_records_are_removed_first_and_their_marker_later() {
     assert_eq!(values(&found, "a"), ["committed before"]);
     assert_eq!(values(&found, "b"), ["b"]);
     assert_eq!(values(&found, "t"), ["in a transaction"]);
-    // The markers of producers 1, 2 and 3 are kept, because their transactions still had records when the cleaning began.
+    // The markers of producers 1, 2 and 3 are kept, because their transactions still had records
+    // when the cleaning began.
     assert_eq!(
         txn_markers(&log)
             .iter()
@@ -138,8 +141,8 @@ fn aborted_records_are_removed_first_and_their_marker_later() {
             .all(|(_, _, has_horizon)| !has_horizon)
     );
 
-    // Commit the open transaction and expire all producers. Until producer 1 expires, the cleaner keeps the header of its last batch, to
-    // preserve its sequence number.
+    // Commit the open transaction and expire all producers. Until producer 1 expires, the cleaner
+    // keeps the header of its last batch, to preserve its sequence number.
     end_txn(&mut log, 4, true);
     bench.clock.advance(Duration::from_hours(48));
     log.expire_producers(WallMillis::from_millis(1_000_000 + 48 * 3_600_000));
@@ -169,13 +172,14 @@ fn aborted_records_are_removed_first_and_their_marker_later() {
     assert_eq!(values(&read_records(&log), "t"), ["in a transaction"]);
 }
 
-/// Regression: the cleaner missed an abort marker while it built its offset map. It then treated the producer's later, committed records as
-/// aborted, so older values of their keys were not removed.
+/// Regression: the cleaner missed an abort marker while it built its offset map. It then treated
+/// the producer's later, committed records as aborted, so older values of their keys were not
+/// removed.
 #[test]
 fn records_committed_after_an_abort_supersede_older_values() {
     let (_disk, bench, mut log) = open(&config());
-    // Start the log with an aborted batch. The cleaner keeps the header of a leader epoch's first batch, so the second cleaning still finds
-    // this transaction in the compacted part of the log.
+    // Start the log with an aborted batch. The cleaner keeps the header of a leader epoch's first
+    // batch, so the second cleaning still finds this transaction in the compacted part of the log.
     append(
         &mut log,
         epoch(1),
@@ -204,10 +208,11 @@ fn records_committed_after_an_abort_supersede_older_values() {
     }
 }
 
-/// The cleaner must not rely on a transaction marker above the last stable offset, because the marker may still be truncated.
+/// The cleaner must not rely on a transaction marker above the last stable offset, because the
+/// marker may still be truncated.
 ///
-/// Regression: the cleaner treated a transaction as committed while its abort marker was above that offset. Aborted records then replaced
-/// the committed values of their keys.
+/// Regression: the cleaner treated a transaction as committed while its abort marker was above that
+/// offset. Aborted records then replaced the committed values of their keys.
 #[test]
 fn cleaning_stops_at_an_undecided_transaction() {
     let (_disk, bench, mut log) = open(&config());
@@ -222,7 +227,8 @@ fn cleaning_stops_at_an_undecided_transaction() {
     .unwrap();
     append_until_roll(&mut log);
     append_until_roll(&mut log);
-    // Producer 2 opens a transaction before producer 1 aborts, so the last stable offset stays below producer 1's abort marker.
+    // Producer 2 opens a transaction before producer 1 aborts, so the last stable offset stays
+    // below producer 1's abort marker.
     append(&mut log, epoch(1), txn_batch(2, 0, &[("c", Some("open"))])).unwrap();
     end_txn(&mut log, 1, false);
     commit_and_flush(&mut log, &bench);
@@ -230,7 +236,8 @@ fn cleaning_stops_at_an_undecided_transaction() {
     assert_eq!(report.first_dirty, began);
     assert_eq!(offsets_of_key(&read_records(&log), "a"), [2, 3]);
     assert_eq!(offsets_of_key(&read_records(&log), "b"), [1]);
-    // Another cleaning round makes no progress until the last stable offset has passed producer 1's abort marker.
+    // Another cleaning round makes no progress until the last stable offset has passed producer 1's
+    // abort marker.
     let refused = clean_with(&mut log, &bench, &cleaner_tools(), |_, _, _| {}).unwrap_err();
     assert!(matches!(refused, CleanError::Aborted), "{refused}");
     end_txn(&mut log, 2, true);

@@ -1,7 +1,9 @@
-//! Runs one workload many times, with a power failure at a different disk operation each time, and a second failure during recovery. No
-//! acknowledged record may be lost (invariant S6), and no removed record may reappear (invariant S12).
+//! Runs one workload many times, with a power failure at a different disk operation each time, and
+//! a second failure during recovery. No acknowledged record may be lost (invariant S6), and no
+//! removed record may reappear (invariant S12).
 //!
-//! The steps of `Workload` return `None` when they notice that the power has failed, which stops the workload.
+//! The steps of `Workload` return `None` when they notice that the power has failed, which stops
+//! the workload.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,10 +21,12 @@ use uuid::Uuid;
 use crate::compaction::support::{clean_with, cleaner_tools, config, keyed_batch};
 use crate::support::*;
 
-/// A record's offset and value. Values are unique, so a truncated record differs from a later record at the same offset.
+/// A record's offset and value. Values are unique, so a truncated record differs from a later
+/// record at the same offset.
 type Record = (i64, String);
 
-/// The expected contents of a log after a power failure: every record in `required`, and no record outside `allowed`.
+/// The expected contents of a log after a power failure: every record in `required`, and no record
+/// outside `allowed`.
 #[derive(Default)]
 struct ExpectedRecords {
     required: BTreeSet<Record>,
@@ -111,8 +115,8 @@ impl Workload {
         Some(())
     }
 
-    /// Runs the pending I/O jobs of both data directories, and adds newly flushed records to `required`. Returns `None` if the power
-    /// failed.
+    /// Runs the pending I/O jobs of both data directories, and adds newly flushed records to
+    /// `required`. Returns `None` if the power failed.
     fn run_jobs_and_expect_flushed_records(&mut self) -> Option<()> {
         let ends = |logs: &BTreeMap<LogKey, (PartitionLog, usize)>| -> Vec<i64> {
             let logs = logs.values();
@@ -135,7 +139,8 @@ impl Workload {
         self.run_jobs_and_expect_flushed_records()
     }
 
-    /// Appends one record to each log, and requests a flush. The record key is always "key", so that compaction has records to remove.
+    /// Appends one record to each log, and requests a flush. The record key is always "key", so
+    /// that compaction has records to remove.
     fn append_and_request_flush(&mut self) -> Option<()> {
         for (key, (log, _)) in &mut self.logs {
             self.records_written += 1;
@@ -174,9 +179,10 @@ impl Workload {
         &mut self.logs.get_mut(&key).unwrap().0
     }
 
-    /// Runs `removal`, and updates which records the log must have (`required`) and may have (`allowed`) after a crash.
-    /// `is_kept` tells which offsets survive. A removed record leaves `required` when the removal begins, and leaves `allowed` when the
-    /// removal's I/O jobs have finished.
+    /// Runs `removal`, and updates which records the log must have (`required`) and may have
+    /// (`allowed`) after a crash. `is_kept` tells which offsets survive. A removed record leaves
+    /// `required` when the removal begins, and leaves `allowed` when the removal's I/O jobs have
+    /// finished.
     fn remove_records_and_update_expected(
         &mut self,
         key: LogKey,
@@ -253,7 +259,8 @@ impl Workload {
         Some(())
     }
 
-    /// Leaves only 200 bytes of disk space during a flush, so that the disk becomes full. Then frees the space again.
+    /// Leaves only 200 bytes of disk space during a flush, so that the disk becomes full. Then
+    /// frees the space again.
     fn flush_on_full_disk(&mut self) -> Option<()> {
         self.append_and_request_flush()?;
         self.disk.limit_space(Some(200));
@@ -264,8 +271,9 @@ impl Workload {
         self.run_jobs_and_expect_flushed_records()
     }
 
-    /// Runs recovery on `disk`, and asserts that each log has all `required` records and only `allowed` records. If a move has left a log
-    /// in both data directories, both copies are checked.
+    /// Runs recovery on `disk`, and asserts that each log has all `required` records and only
+    /// `allowed` records. If a move has left a log in both data directories, both copies are
+    /// checked.
     fn recover_and_assert_expected_records(&self, disk: &SimDisk, case: &str) {
         let dirs = start_data_dirs(disk).unwrap();
         for (key, expected) in &self.expected_records {

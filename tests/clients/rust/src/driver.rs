@@ -1,5 +1,6 @@
-//! The librdkafka column of the table: one JSON request per line on stdin, one JSON answer per line on stdout.
-//! What librdkafka (or its Rust binding) has no call for is answered as `unsupported`, never imitated.
+//! The librdkafka column of the table: one JSON request per line on stdin, one JSON answer per line
+//! on stdout. What librdkafka (or its Rust binding) has no call for is answered as `unsupported`,
+//! never imitated.
 
 use std::fs::File;
 use std::io::{BufRead, BufWriter, Write};

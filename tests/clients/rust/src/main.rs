@@ -1,5 +1,5 @@
-//! The librdkafka programs of the interop harness: a driver that the suite speaks to, and the producer and the
-//! checker of the text workload.
+//! The librdkafka programs of the interop harness: a driver that the suite speaks to, and the
+//! producer and the checker of the text workload.
 
 mod driver;
 mod member;

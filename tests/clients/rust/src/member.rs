@@ -1,4 +1,5 @@
-//! A member of a group, in a thread of its own; what happens to it goes to its log (tests/lab/members.py).
+//! A member of a group, in a thread of its own; what happens to it goes to its log
+//! (tests/lab/members.py).
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -201,7 +202,8 @@ fn numbers(partitions: &TopicPartitionList) -> Vec<i32> {
 fn generation(consumer: &BaseConsumer<Log>) -> Option<i32> {
     let mut buffer = std::ptr::null_mut();
     let mut size = 0;
-    // SAFETY: the client lives, what it hands out is freed once each, and the bytes are read only as far as they go.
+    // SAFETY: the client lives, what it hands out is freed once each, and the bytes are read only
+    // as far as they go.
     unsafe {
         let metadata = bindings::rd_kafka_consumer_group_metadata(consumer.client().native_ptr());
         if metadata.is_null() {

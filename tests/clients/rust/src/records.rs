@@ -1,6 +1,6 @@
-//! The record files that every client of the harness reads and writes: one JSON object per line, with `k` (key) and
-//! `v` (value) in base64 or null, `h` (headers as pairs) and `t` (timestamp in ms or null); what was read also has
-//! `p` (partition) and `o` (offset).
+//! The record files that every client of the harness reads and writes: one JSON object per line,
+//! with `k` (key) and `v` (value) in base64 or null, `h` (headers as pairs) and `t` (timestamp in
+//! ms or null); what was read also has `p` (partition) and `o` (offset).
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};

@@ -1,9 +1,10 @@
 //! The checker of the text workload: what was acknowledged against what a reader printed.
 //!
-//! A reader is a directory with one file per partition, the values as they were read, one per line. For each reader:
-//! every acknowledged line is there, with its text, in its partition, once; none that was not acknowledged; and per
-//! producer and partition the sequence numbers ascend. With `--lost prefix` acknowledged lines may be missing, but
-//! only behind everything in their partition that was read (by acknowledged offset).
+//! A reader is a directory with one file per partition, the values as they were read, one per line.
+//! For each reader: every acknowledged line is there, with its text, in its partition, once; none
+//! that was not acknowledged; and per producer and partition the sequence numbers ascend. With
+//! `--lost prefix` acknowledged lines may be missing, but only behind everything in their partition
+//! that was read (by acknowledged offset).
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;

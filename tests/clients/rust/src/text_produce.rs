@@ -1,8 +1,9 @@
 //! One producer of the text workload: idempotent, `acks=all`, each line prefixed `producer-seq`.
 //!
-//! Every line is retried until the broker acknowledges it, over any number of broker deaths. What was acknowledged is
-//! written as `seq partition offset`, in the order of the acknowledgements. A run goes through the codecs in equal
-//! parts, each with a librdkafka instance (and so a producer id) of its own.
+//! Every line is retried until the broker acknowledges it, over any number of broker deaths. What
+//! was acknowledged is written as `seq partition offset`, in the order of the acknowledgements. A
+//! run goes through the codecs in equal parts, each with a librdkafka instance (and so a producer
+//! id) of its own.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -18,7 +19,8 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer, ProducerContext};
 
 use crate::Options;
 
-/// Neighbours go to one partition in runs of this many lines, so that batches compress as text does.
+/// Neighbours go to one partition in runs of this many lines, so that batches compress as text
+/// does.
 const RUN: usize = 64;
 const REPORT_EVERY: u64 = 20_000;
 

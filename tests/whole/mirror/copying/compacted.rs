@@ -16,7 +16,8 @@ const SOURCE: [&str; 3] = [
 ];
 const END_PURGE: &str = "topic alter t --set delete.retention.ms=86400000";
 
-/// A source, its paused copy, and a producer whose open transaction has the offsets 1 and 2 in both.
+/// A source, its paused copy, and a producer whose open transaction has the offsets 1 and 2 in
+/// both.
 fn paused_in_a_transaction() -> (Lab, Lab, Child) {
     let source = node(&SOURCE);
     let target = node(&[]);
@@ -35,7 +36,8 @@ fn paused_in_a_transaction() -> (Lab, Lab, Child) {
     (source, target, producer)
 }
 
-/// Commits further transactions of the same producer until the records at the offsets 2 and 3 are gone.
+/// Commits further transactions of the same producer until the records at the offsets 2 and 3 are
+/// gone.
 fn compact(source: &Lab) {
     until("the source has compacted its log", || {
         source.run("produce t -K : --transactional-id x", "hot:new\n");
@@ -67,7 +69,8 @@ fn a_later_commit_never_takes_the_place_of_a_lost_abort_marker() {
     assert_stops_at_a_lost_marker(|_, _| {});
 }
 
-/// The mirror judged by the source's present setting, and the copy showed the aborted records as committed.
+/// The mirror judged by the source's present setting, and the copy showed the aborted records as
+/// committed.
 #[test]
 fn a_purge_of_markers_during_a_pause_stops_the_mirror() {
     assert_stops_at_a_lost_marker(|source, _| {

@@ -94,7 +94,8 @@ fn a_reversal_cuts_a_tiered_log_at_the_end_of_its_uploads() {
     await_records(&east, "a\nb\nc\nd\n");
 }
 
-/// X6: the promoted log no longer listed the epoch in which the two logs part, so they kept different records at one offset.
+/// X6: the promoted log no longer listed the epoch in which the two logs part, so they kept
+/// different records at one offset.
 #[test]
 fn a_reversal_finds_a_fork_that_the_promoted_cluster_has_uploaded() {
     let mut east = source();
@@ -124,7 +125,8 @@ fn a_reversal_finds_a_fork_that_the_promoted_cluster_has_uploaded() {
     await_records(&east, "a\nb\nwest\nwest\nc\n");
 }
 
-/// T4: an upload that a reversal has overtaken is never recorded, but its objects stay in the store.
+/// T4: an upload that a reversal has overtaken is never recorded, but its objects stay in the
+/// store.
 #[test]
 fn a_recovery_adopts_no_upload_that_a_reversal_has_taken_back() {
     let mut east = node(&SETTINGS);

@@ -109,7 +109,8 @@ fn a_producer_waits_for_its_new_topic_in_a_read_only_cluster() {
     assert!(code.is_retriable(), "{code:?}");
 }
 
-/// After a drill, the standby cut the records of a new partition off again and again, and reported no problem.
+/// After a drill, the standby cut the records of a new partition off again and again, and reported
+/// no problem.
 #[test]
 fn a_partition_that_is_added_after_a_drill_reaches_the_standby() {
     let east = source();

@@ -1,5 +1,5 @@
-//! A client that costs next to nothing: it sends one prepared batch again and again, or fetches such batches back, and checks every
-//! answer. Prints its figures as one JSON object.
+//! A client that costs next to nothing: it sends one prepared batch again and again, or fetches
+//! such batches back, and checks every answer. Prints its figures as one JSON object.
 
 #![expect(
     clippy::cast_precision_loss,
@@ -28,7 +28,8 @@ struct Options {
     brokers: Vec<SocketAddr>,
     #[arg(long)]
     topic: String,
-    /// Fetch from partition 0, a batch with each request, what a run with the same batch has written
+    /// Fetch from partition 0, a batch with each request, what a run with the same batch has
+    /// written
     #[arg(long)]
     fetch: bool,
     /// A file from which the values are cut
@@ -90,7 +91,8 @@ impl Options {
         Ok(builder.build()?.into())
     }
 
-    /// The requests of one round over all partitions, as a broker's position in the list and its partitions.
+    /// The requests of one round over all partitions, as a broker's position in the list and its
+    /// partitions.
     fn round(&self, buffer: &mut [u8]) -> Result<Vec<(usize, Vec<i32>)>> {
         let led = match self.brokers.len() {
             1 => vec![(0..self.partitions).collect()],

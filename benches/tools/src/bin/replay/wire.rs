@@ -1,4 +1,5 @@
-//! The three requests of `replay` over blocking sockets, in versions that `bare` can read without a codec.
+//! The three requests of `replay` over blocking sockets, in versions that `bare` can read without a
+//! codec.
 
 use std::io::{IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -1,5 +1,5 @@
-//! The ledger's rules for the schema registry. A schema goes back in time like any other fact, but its id stays taken for ever,
-//! because records that carry the id may survive elsewhere.
+//! The ledger's rules for the schema registry. A schema goes back in time like any other fact, but
+//! its id stays taken for ever, because records that carry the id may survive elsewhere.
 
 #[cfg(test)]
 mod tests;
@@ -12,7 +12,8 @@ use crate::fault::lifetime::topics::SCHEMAS;
 /// The maximum number of schemas that a reversal names.
 const NAMED_MAX: usize = 100;
 
-/// A version of a subject, as the registry lists it. Each schema is sent once, and its number determines its text and its subject.
+/// A version of a subject, as the registry lists it. Each schema is sent once, and its number
+/// determines its text and its subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::fault::lifetime) struct Listed {
     pub(in crate::fault::lifetime) number: usize,
@@ -105,7 +106,8 @@ impl Ledger {
         }
     }
 
-    /// A reversal must name the ids of the schemas that the failover has lost, and none that the active cluster has.
+    /// A reversal must name the ids of the schemas that the failover has lost, and none that the
+    /// active cluster has.
     pub(in crate::fault::lifetime) fn judge_named_schemas(
         &self,
         lost: &[Listed],

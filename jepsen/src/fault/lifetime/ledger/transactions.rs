@@ -1,5 +1,5 @@
-//! The ledger's rule for transactions. A commit without an answer and a return in time make a transaction's records uncertain, but
-//! consumers must still get either all of them or none.
+//! The ledger's rule for transactions. A commit without an answer and a return in time make a
+//! transaction's records uncertain, but consumers must still get either all of them or none.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +37,8 @@ impl Ledger {
         }
     }
 
-    /// Accepts a split of those transactions of the selected producers that were committed after `since`.
+    /// Accepts a split of those transactions of the selected producers that were committed after
+    /// `since`.
     pub(in crate::fault::lifetime) fn allow_splits(
         &mut self,
         since: Tick,
@@ -96,7 +97,8 @@ mod tests {
     const TOPICS: [Topic; 2] = ["orders", "archive"];
     const PRODUCER: i64 = 7;
 
-    /// One transaction has written record 0 to the first topic and record 1 to the second, and has had no answer to its commit.
+    /// One transaction has written record 0 to the first topic and record 1 to the second, and has
+    /// had no answer to its commit.
     fn unanswered() -> Ledger {
         let mut ledger = Ledger::default();
         for topic in TOPICS {

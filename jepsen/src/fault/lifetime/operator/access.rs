@@ -229,7 +229,8 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// Makes the users that a status names equal on both sites. A recovery that has lost the metadata creates all of them anew.
+    /// Makes the users that a status names equal on both sites. A recovery that has lost the
+    /// metadata creates all of them anew.
     pub(super) fn repeat_users_on_standby(&self, named: &Named) -> Result<()> {
         let mut others = vec![ADMIN];
         others.extend(READERS.map(|user| (user, PASSWORDS[0])));

@@ -1,4 +1,5 @@
-//! An audit ends the faults, applies the cures, and shows the ledger everything that clients can see on both sites.
+//! An audit ends the faults, applies the cures, and shows the ledger everything that clients can
+//! see on both sites.
 
 use anyhow::{Context as _, Result, ensure};
 use ottla::clock;
@@ -90,7 +91,8 @@ impl Operator<'_> {
         Ok(logs)
     }
 
-    /// A mirror that does not copy all topics narrows wildcards to those that it has, so it may grant less than its source.
+    /// A mirror that does not copy all topics narrows wildcards to those that it has, so it may
+    /// grant less than its source.
     fn may_narrow_rights(&self) -> bool {
         let rehearses = self.plan.steps().any(|(kind, _)| kind == Kind::Rehearse);
         !self.plan.has(Feature::ExactStandby)
@@ -237,7 +239,8 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// While the faults last, each partition must soon work again, or `cluster health` must say that something is wrong.
+    /// While the faults last, each partition must soon work again, or `cluster health` must say
+    /// that something is wrong.
     pub(super) fn check_health_is_honest(&mut self) -> Result<()> {
         let mut writer = self.writer();
         let mut failing = self.partitions();
@@ -269,7 +272,8 @@ impl Operator<'_> {
                 }
                 is_overdue = deadline.has_passed();
                 let health = self.ottla(self.active, "cluster health --timeout 3s")?;
-                // A store that fails stops only the readers of old records, and is a warning because restarts remain safe.
+                // A store that fails stops only the readers of old records, and is a warning
+                // because restarts remain safe.
                 let has_warned =
                     items(&health.json["problems"]).any(|one| one["severity"] == "warning");
                 let cannot_warn = !self.is_upgraded || health.json["problems"].is_null();

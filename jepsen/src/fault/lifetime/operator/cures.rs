@@ -1,4 +1,5 @@
-//! The operator reads the list of problems, and runs the commands that it prints until the list is empty.
+//! The operator reads the list of problems, and runs the commands that it prints until the list is
+//! empty.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -92,7 +93,8 @@ impl Operator<'_> {
         } else if !is_thorough {
             return Ok(problems);
         }
-        // Any power failure can leave a partition's only replica in doubt, and only time ends that warning.
+        // Any power failure can leave a partition's only replica in doubt, and only time ends that
+        // warning.
         let curable =
             items(&reply.json["problems"]).filter(|one| one["code"] != "records-in-doubt");
         let listed = curable.map(|one| {
@@ -222,7 +224,8 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// Where the advice leaves a choice between the copy and the source, the operator follows the source.
+    /// Where the advice leaves a choice between the copy and the source, the operator follows the
+    /// source.
     pub(super) fn follow_mirror_advice(&self, site: usize) -> Result<()> {
         let reply = self.ottla(site, "mirror status")?;
         let status = &reply.json["mirrors"][0];
@@ -230,7 +233,8 @@ impl Operator<'_> {
             return Ok(());
         }
         if site == self.active {
-            // The mirror of an earlier promotion is no longer needed once the other site follows this one.
+            // The mirror of an earlier promotion is no longer needed once the other site follows
+            // this one.
             return self
                 .ottla(site, &format!("mirror delete {MIRROR} --yes"))
                 .map(drop);

@@ -18,7 +18,8 @@ use crate::fault::plan::{Disk, Traffic};
 const FAULTS_MAX: usize = 3;
 const YEAR_SECONDS: i64 = 365 * 86_400;
 
-/// The mistakes in one node's configuration: a key, and its wrong value or `None` if the line is missing.
+/// The mistakes in one node's configuration: a key, and its wrong value or `None` if the line is
+/// missing.
 const MISTAKES: [(&str, Option<&str>); 3] = [
     ("log.retention.ms", None),
     ("backup.retention.ms", Some("1s")),
@@ -44,7 +45,8 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    /// Whether a step may begin without an audit before it. Two wrong clocks, for example, would be a majority.
+    /// Whether a step may begin without an audit before it. Two wrong clocks, for example, would be
+    /// a majority.
     pub(super) fn admit(&self, kind: Kind) -> bool {
         let clashes = |other: &Kind| {
             *other == kind && kind != Kind::Kill || other.is_destructive() && kind.is_destructive()
@@ -73,7 +75,8 @@ impl Faults {
 impl Operator<'_> {
     pub(super) fn cause(&mut self, kind: Kind) -> Result<bool> {
         let nodes = self.nodes(self.active);
-        // The first node is chosen more often, because it makes the backups and is usually the controller.
+        // The first node is chosen more often, because it makes the backups and is usually the
+        // controller.
         let node = self.pick(&[&nodes[..], &nodes[..1], &nodes[..1]].concat())?;
         self.shell.note(format!(
             "if this fault needs one node, it takes node {node}"

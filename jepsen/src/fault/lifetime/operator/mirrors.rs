@@ -26,7 +26,8 @@ pub(super) struct Mirror {
     /// The differences that the status reported at that time. A standby that has lost its source
     /// may no longer be able to report them.
     pub(super) named: Named,
-    /// Whether the active site was restored, recovered or replaced since then, so that it may contradict the copy.
+    /// Whether the active site was restored, recovered or replaced since then, so that it may
+    /// contradict the copy.
     pub(super) has_lost_source: bool,
 }
 
@@ -49,8 +50,8 @@ struct Failover {
     /// The schemas that the new site lacks. `None` if the registry's topic had not reached that
     /// site.
     lost_schemas: Option<Vec<Listed>>,
-    /// The commands that remove from the old site the topics and ACLs that may never have reached the new one.
-    /// The reversal of an ordinary mirror keeps those.
+    /// The commands that remove from the old site the topics and ACLs that may never have reached
+    /// the new one. The reversal of an ordinary mirror keeps those.
     cleanup: Vec<String>,
 }
 
@@ -150,7 +151,8 @@ impl Operator<'_> {
         Ok(true)
     }
 
-    /// Resumes a paused mirror without accepting a new source, and returns whether the mirror follows now.
+    /// Resumes a paused mirror without accepting a new source, and returns whether the mirror
+    /// follows now.
     pub(super) fn try_to_resume(&mut self) -> Result<bool> {
         let is_paused = matches!(self.mirror.state, State::Paused);
         if is_paused
@@ -184,8 +186,8 @@ impl Operator<'_> {
         Ok(is_paused)
     }
 
-    /// Promotes one topic as a drill, and deletes it so that it is mirrored again. An exact standby is promoted only as a whole, so
-    /// there the topic is only deleted.
+    /// Promotes one topic as a drill, and deletes it so that it is mirrored again. An exact standby
+    /// is promoted only as a whole, so there the topic is only deleted.
     pub(super) fn rehearse(&mut self) -> Result<bool> {
         if !self.mirror.is_following() {
             return Ok(false);
@@ -215,7 +217,8 @@ impl Operator<'_> {
         self.snapshot = None;
     }
 
-    /// A planned switch may lose nothing, although the last changes have had no time to reach the standby.
+    /// A planned switch may lose nothing, although the last changes have had no time to reach the
+    /// standby.
     pub(super) fn switch(&mut self) -> Result<bool> {
         self.reverse()?;
         self.heal()?;
@@ -256,7 +259,8 @@ impl Operator<'_> {
         self.stop_load();
         self.audit()?;
         if named.has(GUEST) {
-            // If the password now changed on the other side too, no mirror could tell that the two differ.
+            // If the password now changed on the other side too, no mirror could tell that the two
+            // differ.
             self.repeat_guest_on_standby()?;
         }
         Ok(true)
@@ -271,7 +275,8 @@ impl Operator<'_> {
         self.mirror.state = State::Absent;
         self.change_sides();
         self.cure_errors(self.active)?;
-        // The promotion must keep the schemas that the standby serves. A standby that has no registry yet promises nothing.
+        // The promotion must keep the schemas that the standby serves. A standby that has no
+        // registry yet promises nothing.
         let served = self
             .has_registry()
             .then(|| self.client(self.active).schemas().ok())
@@ -288,7 +293,8 @@ impl Operator<'_> {
             ledger.truth(entry.fact()) == Truth::Yes && ledger.is_continuous(entry.topic, synced_at)
         });
         let mut due: Vec<_> = due.copied().collect();
-        // The promotion has printed how far each partition was copied. Below that, it may only abort transactions.
+        // The promotion has printed how far each partition was copied. Below that, it may only
+        // abort transactions.
         let end = |entry: &Entry| {
             topic_in(&receipt, entry.topic)?["promotion"]["end_offsets"]
                 [usize::try_from(entry.partition).ok()?]
@@ -376,7 +382,8 @@ impl Operator<'_> {
         self.audit().map(|()| true)
     }
 
-    /// A reversal refuses a topic that has more partitions on the returned site, and the manual says to add them on the active one.
+    /// A reversal refuses a topic that has more partitions on the returned site, and the manual
+    /// says to add them on the active one.
     fn add_lost_partitions(&self) -> Result<()> {
         let returned = self.insist(self.standby(), "topic describe --summary")?;
         for &topic in self.topics.keys() {

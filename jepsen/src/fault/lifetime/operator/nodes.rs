@@ -1,4 +1,5 @@
-//! The actions on nodes: moves, restarts, upgrades, joining and leaving, the read-only state, and the recovery of the quorum.
+//! The actions on nodes: moves, restarts, upgrades, joining and leaving, the read-only state, and
+//! the recovery of the quorum.
 
 use std::fs;
 
@@ -79,7 +80,8 @@ impl Operator<'_> {
         Ok(true)
     }
 
-    /// Every partition of a read-only cluster has to refuse writes, also after a crash of all nodes.
+    /// Every partition of a read-only cluster has to refuse writes, also after a crash of all
+    /// nodes.
     pub(super) fn exercise_read_only(&mut self) -> Result<bool> {
         self.heal()?;
         self.insist(self.active, "cluster read-only")?;
@@ -177,7 +179,8 @@ impl Operator<'_> {
         self.audit().map(|()| true)
     }
 
-    /// A single node loses its directory `raft`. The operator has a record of the topics' settings, and enters them again.
+    /// A single node loses its directory `raft`. The operator has a record of the topics' settings,
+    /// and enters them again.
     fn recover_without_metadata(&mut self) -> Result<bool> {
         self.audit()?;
         let site = self.active;

@@ -1,4 +1,5 @@
-//! The two clusters of a lifetime, east and west: their nodes, their flags, and the commands and clients that reach them.
+//! The two clusters of a lifetime, east and west: their nodes, their flags, and the commands and
+//! clients that reach them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -126,7 +127,8 @@ impl Operator<'_> {
                 Line::Feature(Feature::ScheduledBackups) if self.has_store() => {
                     settings.extend(words("backup.enable=true backup.interval.ms=30s"));
                 }
-                // Deriving a key takes much processor time, so only a cluster with secrets to back up gets a passphrase.
+                // Deriving a key takes much processor time, so only a cluster with secrets to back
+                // up gets a passphrase.
                 Line::Feature(Feature::Backups) if self.plan.has(Feature::Acls) => {
                     settings.extend(words("backup.passphrase=the-passphrase-of-a-lifetime"));
                 }
@@ -181,7 +183,8 @@ impl Operator<'_> {
         flags
     }
 
-    /// Whether a node has ever reached its store. Until then it refuses to start without it, because its URL may be wrong.
+    /// Whether a node has ever reached its store. Until then it refuses to start without it,
+    /// because its URL may be wrong.
     pub(super) fn knows_store(&self, node: i32) -> bool {
         self.cluster.data_dirs()[&node][0]
             .join("remote-store")
@@ -270,7 +273,8 @@ impl Operator<'_> {
         founders.join(",")
     }
 
-    /// Runs a command against a site. The operator always has the command line of the release under test.
+    /// Runs a command against a site. The operator always has the command line of the release under
+    /// test.
     pub(super) fn ottla(&self, site: usize, words: &str) -> Result<Reply> {
         let mut command = Command::new(&self.machine.ottla);
         command

@@ -1,7 +1,7 @@
 //! Snapshots of all disks of the active site, and the return to one.
 //!
-//! The site's store goes back with its disks. The site therefore needs no recovery and keeps its incarnation, and only the standby
-//! can notice what has happened.
+//! The site's store goes back with its disks. The site therefore needs no recovery and keeps its
+//! incarnation, and only the standby can notice what has happened.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

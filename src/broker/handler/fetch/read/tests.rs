@@ -7,8 +7,9 @@ use ottla_metadata::{PartitionIndex, TopicId};
 use super::*;
 use crate::handler::tests::with_test_node;
 
-/// Guards against KAFKA-9807 and KAFKA-9835. Kafka read the last stable offset, the high watermark and the records at different times.
-/// Consumers could therefore get uncommitted records that were appended in between.
+/// Guards against KAFKA-9807 and KAFKA-9835. Kafka read the last stable offset, the high watermark
+/// and the records at different times. Consumers could therefore get uncommitted records that were
+/// appended in between.
 #[test]
 fn a_read_ignores_records_appended_after_its_view_was_taken() {
     with_test_node(&[], |world| async move {

@@ -1,7 +1,8 @@
 //! Reads a partition that may have records in the object store.
 //!
-//! Consumers see a log start offset that includes the object store, while followers see the start of the local log. If the records have not
-//! been downloaded yet, the partition returns no records and no error, so the other partitions of the fetch do not wait for the store.
+//! Consumers see a log start offset that includes the object store, while followers see the start
+//! of the local log. If the records have not been downloaded yet, the partition returns no records
+//! and no error, so the other partitions of the fetch do not wait for the store.
 
 use ottla_replica::Replica;
 use ottla_storage::{LeaderEpoch, Offset};
@@ -27,8 +28,9 @@ pub(super) fn read(
     let is_local = offset >= view.log.log_start();
     let Some(log) = remote.log(replica.key()) else {
         if !is_local && view.led.is_none() && replica.is_tiered() {
-            // Send the consumer to the leader, because the offset may still be valid. The records may have been uploaded to remote
-            // storage and deleted locally before this follower's metadata shows the upload.
+            // Send the consumer to the leader, because the offset may still be valid. The records
+            // may have been uploaded to remote storage and deleted locally before this follower's
+            // metadata shows the upload.
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         return read_from_view(view, ask, reader, read_log);
@@ -47,11 +49,14 @@ pub(super) fn read(
     } else {
         let wakeup_count = remote.wakeup_count();
         if let Some(chunk) = remote.get_or_request_chunk_at(replica.key(), offset) {
-            // Answer at once. A read stops at the end of this downloaded chunk, so waiting for `min_bytes` would not enlarge the result.
+            // Answer at once. A read stops at the end of this downloaded chunk, so waiting for
+            // `min_bytes` would not enlarge the result.
             results.is_urgent = true;
-            // The usual divergence check is unreliable on a chunk (one downloaded object), which holds only part of the leader epoch
-            // history. Skip the check, except in one clear case: the record before `offset` has a newer epoch than the last one that the
-            // client fetched. The client, for example a mirror, then holds a record that has since been replaced.
+            // The usual divergence check is unreliable on a chunk (one downloaded object), which
+            // holds only part of the leader epoch history. Skip the check, except in one clear
+            // case: the record before `offset` has a newer epoch than the last one that the client
+            // fetched. The client, for example a mirror, then holds a record that has since been
+            // replaced.
             let before = chunk.epoch_at(offset.saturating_sub(1));
             let is_replaced = ask.last_fetched_epoch < LeaderEpoch::to_wire(before);
             read_from_view(

@@ -1,4 +1,5 @@
-//! Tests of fetches of cold records, which were not written recently. Such records are read on another thread than the connection's.
+//! Tests of fetches of cold records, which were not written recently. Such records are read on
+//! another thread than the connection's.
 
 use std::pin::pin;
 
@@ -22,7 +23,8 @@ async fn produce_to_partition(world: &TestNode, index: i32, batch: &[u8]) {
     );
 }
 
-/// Makes a partition of "t" treat its records as not recently written, as it does after ten seconds without a write.
+/// Makes a partition of "t" treat its records as not recently written, as it does after ten seconds
+/// without a write.
 fn mark_records_as_not_recent(world: &TestNode, index: i32) {
     let topic = TopicId::new(world.topic_id("t"));
     let index = PartitionIndex::from_wire(index).unwrap();
@@ -49,7 +51,8 @@ async fn await_fetched_bytes_per_partition(
     records.map(|it| it.unwrap().len()).collect()
 }
 
-/// Regression: the connection's thread verified small amounts of old records itself, and so blocked on the disk once per partition.
+/// Regression: the connection's thread verified small amounts of old records itself, and so blocked
+/// on the disk once per partition.
 #[test]
 fn a_fetch_moves_to_another_thread_once_it_reaches_old_records() {
     with_test_node(&[], |world| async move {

@@ -134,14 +134,16 @@ fn a_fetch_with_a_future_leader_epoch_is_rejected() {
         let seen =
             fetch_single_partition(&client, &request(&world, vec![with_epoch(1, -1)]), 12).await;
         assert_eq!(seen.code, ErrorCode::UnknownLeaderEpoch);
-        // A `last_fetched_epoch` of 5 is newer than every epoch in the leader's log, so the leader cannot find that epoch's end offset.
+        // A `last_fetched_epoch` of 5 is newer than every epoch in the leader's log, so the leader
+        // cannot find that epoch's end offset.
         let seen =
             fetch_single_partition(&client, &request(&world, vec![with_epoch(0, 5)]), 12).await;
         assert_eq!(seen.code, ErrorCode::OffsetOutOfRange);
     });
 }
 
-/// The first batch of a response is returned whatever its size. The size limits apply to the batches after it.
+/// The first batch of a response is returned whatever its size. The size limits apply to the
+/// batches after it.
 #[test]
 fn size_limits_do_not_apply_to_the_first_batch() {
     with_test_node(&[], |world| async move {
@@ -226,7 +228,8 @@ fn a_fetch_waits_for_min_bytes() {
     });
 }
 
-/// Regression: a consumer of one idle topic and one deleted topic got an immediate response to every fetch, and so never waited.
+/// Regression: a consumer of one idle topic and one deleted topic got an immediate response to
+/// every fetch, and so never waited.
 #[test]
 fn an_unknown_partition_does_not_end_a_consumers_wait() {
     with_test_node(&[], |world| async move {
@@ -275,8 +278,9 @@ fn an_unknown_partition_does_not_end_a_consumers_wait() {
     });
 }
 
-/// Regression: a follower learned of a new topic before the leader did. The leader held the follower's fetch, waiting for records in
-/// other partitions. This delayed the first acknowledgements in the new topic.
+/// Regression: a follower learned of a new topic before the leader did. The leader held the
+/// follower's fetch, waiting for records in other partitions. This delayed the first
+/// acknowledgements in the new topic.
 #[test]
 fn a_follower_fetch_with_an_unknown_topic_is_answered_at_once() {
     with_test_node(&[], |world| async move {
@@ -321,8 +325,9 @@ fn a_fetch_returns_less_than_min_bytes_after_max_wait() {
     });
 }
 
-/// Regression: one partition whose log could not be opened delayed every fetch by 2 s, even if `min_bytes` were available.
-/// A delayed follower fetch in turn delayed the acknowledgements to producers of the other partitions.
+/// Regression: one partition whose log could not be opened delayed every fetch by 2 s, even if
+/// `min_bytes` were available. A delayed follower fetch in turn delayed the acknowledgements to
+/// producers of the other partitions.
 #[test]
 fn a_closed_log_does_not_delay_the_other_partitions() {
     with_test_node(&[], |world| async move {
@@ -330,7 +335,8 @@ fn a_closed_log_does_not_delay_the_other_partitions() {
         let client = world.client();
         let batch = batch_of(1, 100);
         produce(&world, &client, 9, &batch).await;
-        // Do not await before the fetch is answered: the I/O task could then run and open the log of partition 1.
+        // Do not await before the fetch is answered: the I/O task could then run and open the log
+        // of partition 1.
         let mut ask = request(
             &world,
             vec![partition_at_offset(0, 0), partition_at_offset(1, 0)],
@@ -348,7 +354,8 @@ fn a_closed_log_does_not_delay_the_other_partitions() {
     });
 }
 
-/// A consumer that would get an empty response waits briefly for a log to open. A follower does not wait.
+/// A consumer that would get an empty response waits briefly for a log to open. A follower does not
+/// wait.
 #[test]
 fn a_consumer_waits_for_a_log_to_open_but_a_follower_does_not() {
     with_test_node(&[], |world| async move {
@@ -457,7 +464,8 @@ fn an_incremental_fetch_lists_only_changed_partitions() {
             let wrong = decode_response::<FetchRequest<'_>>(&wrong, version);
             assert_eq!(wrong.error_code, ErrorCode::InvalidFetchSessionEpoch);
 
-            // Forgotten partitions are no longer read, and a session that has no partitions left is closed.
+            // Forgotten partitions are no longer read, and a session that has no partitions left is
+            // closed.
             next.session_epoch = 3;
             next.forgotten_topics_data = vec![ForgottenTopic {
                 topic: "t".into(),
@@ -477,7 +485,8 @@ fn an_incremental_fetch_lists_only_changed_partitions() {
     }
 }
 
-/// When a newer fetch of the same session arrives, the waiting fetch has an outdated session epoch, and is refused at once.
+/// When a newer fetch of the same session arrives, the waiting fetch has an outdated session epoch,
+/// and is refused at once.
 #[test]
 fn a_waiting_fetch_is_rejected_when_its_session_gets_a_newer_fetch() {
     with_test_node(&[], |world| async move {
@@ -523,7 +532,8 @@ fn a_broker_without_a_replica_cannot_fetch_as_a_follower() {
     });
 }
 
-/// KIP-903: a fetch with an old broker epoch was sent before the follower restarted, so it may no longer describe the follower's log.
+/// KIP-903: a fetch with an old broker epoch was sent before the follower restarted, so it may no
+/// longer describe the follower's log.
 #[test]
 fn a_fetch_with_a_stale_broker_epoch_is_refused() {
     with_test_node(&[], |world| async move {
@@ -558,7 +568,8 @@ fn a_fetch_with_a_stale_broker_epoch_is_refused() {
     });
 }
 
-/// KIP-516: a client that reads or writes a topic by id never reaches a newer topic with the same name.
+/// KIP-516: a client that reads or writes a topic by id never reaches a newer topic with the same
+/// name.
 #[test]
 fn an_old_topic_id_does_not_reach_a_recreated_topic() {
     with_test_node(&[], |world| async move {
@@ -585,7 +596,8 @@ fn an_old_topic_id_does_not_reach_a_recreated_topic() {
             fetch_single_partition(&client, &anew, 17).await.code,
             ErrorCode::None
         );
-        // Fetch the old id, first without a session and then in the session that contains the old topic.
+        // Fetch the old id, first without a session and then in the session that contains the old
+        // topic.
         (ask.session_id, ask.session_epoch) = (0, -1);
         let found = fetch_single_partition(&client, &ask, 17).await;
         assert_eq!((found.code, found.bytes), (ErrorCode::UnknownTopicId, 0));

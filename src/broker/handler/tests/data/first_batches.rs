@@ -1,4 +1,5 @@
-//! Tests that a producer's second batch cannot overtake a first batch that has failed before it reached the replica.
+//! Tests that a producer's second batch cannot overtake a first batch that has failed before it
+//! reached the replica.
 
 use std::sync::Barrier;
 use std::task::Waker;
@@ -30,7 +31,8 @@ async fn send(world: &TestNode, sequence: i32, timeout_ms: i32) -> ErrorCode {
     response.responses[0].partition_responses[0].error_code
 }
 
-/// The new leader refuses the second batch once. It would accept the retry, unless it learns that the first batch has failed in between.
+/// The new leader refuses the second batch once. It would accept the retry, unless it learns that
+/// the first batch has failed in between.
 async fn assert_is_not_overtaken(world: &TestNode, fail_first_batch: impl Future<Output = ()>) {
     world.create_topic("t", 1).await;
     assert_eq!(send(world, 1, 30_000).await, ErrorCode::NotEnoughReplicas);

@@ -16,7 +16,8 @@ use ottla_wire::messages::offset_fetch::{
 
 use super::*;
 
-/// Sends `FindCoordinator` for group "g", then polls until the group coordinator has finished loading `__consumer_offsets`.
+/// Sends `FindCoordinator` for group "g", then polls until the group coordinator has finished
+/// loading `__consumer_offsets`.
 async fn wait_for_coordinator(client: &Client) {
     let request = FindCoordinatorRequest {
         key: "g".into(),
@@ -58,7 +59,8 @@ async fn commit_offset(world: &TestNode, client: &Client, version: i16, offset: 
     response.topics[0].partitions[0].error_code
 }
 
-/// Fetches the offset that group "g" has committed for partition 0 of "t". Returns the error code and the offset, or -1 for no offset.
+/// Fetches the offset that group "g" has committed for partition 0 of "t". Returns the error code
+/// and the offset, or -1 for no offset.
 async fn fetch_committed_offset(
     world: &TestNode,
     client: &Client,
@@ -114,7 +116,8 @@ fn offset_commit_and_offset_fetch_agree_in_all_versions() {
     });
 }
 
-/// Regression: a coordinator that could not reach the controller answered `NOT_COORDINATOR`, and librdkafka consumers then hung forever.
+/// Regression: a coordinator that could not reach the controller answered `NOT_COORDINATOR`, and
+/// librdkafka consumers then hung forever.
 #[test]
 fn a_coordinator_without_a_controller_still_serves_offset_fetch() {
     with_test_node(&[("broker.session.timeout.ms", "200")], async |world| {
@@ -135,7 +138,8 @@ fn a_coordinator_without_a_controller_still_serves_offset_fetch() {
     });
 }
 
-/// Invariant C2: a coordinator with outdated metadata must not return offsets, because its successor may have acknowledged newer commits.
+/// Invariant C2: a coordinator with outdated metadata must not return offsets, because its
+/// successor may have acknowledged newer commits.
 #[test]
 fn a_stale_or_fenced_coordinator_rejects_offset_fetch() {
     with_test_node(&[], async |world| {
@@ -281,7 +285,8 @@ fn consumer_group_errors_match_those_of_kafka() {
             (joined.error_code, &*joined.member_id),
             (ErrorCode::InconsistentGroupProtocol, "")
         );
-        // A request with a member epoch is checked as a member's request, even if its member id is empty.
+        // A request with a member epoch is checked as a member's request, even if its member id is
+        // empty.
         let groups = vec![OffsetFetchRequestGroup {
             group_id: "g".into(),
             member_id: Some("".into()),

@@ -79,7 +79,8 @@ fn list_offsets_resolves_special_timestamps_in_every_version() {
     });
 }
 
-/// Reading an empty partition needs no disk space, because its log is created only for the first record.
+/// Reading an empty partition needs no disk space, because its log is created only for the first
+/// record.
 #[test]
 fn list_offsets_succeeds_for_an_empty_partition_even_if_the_disk_is_full() {
     with_test_node(&[], |world| async move {
@@ -251,7 +252,8 @@ fn a_new_leader_reports_no_end_offset_until_earlier_epochs_are_committed() {
         client.call(&ask, 9).await;
         assert_eq!(list_offset(&client, 5, -1).await, (ErrorCode::None, 0, 0));
         // Fence broker 2, so that the ISR is below `min.insync.replicas` and nothing is committed.
-        // Then get broker 1 re-elected. Its new leader epoch starts at offset 3, above the high watermark.
+        // Then get broker 1 re-elected. Its new leader epoch starts at offset 3, above the high
+        // watermark.
         world.set_broker_state(2, BrokerState::Fenced).await;
         world.set_local_broker_state(BrokerState::Fenced).await;
         world.set_local_broker_state(BrokerState::Unfenced).await;
@@ -266,8 +268,9 @@ fn a_new_leader_reports_no_end_offset_until_earlier_epochs_are_committed() {
     });
 }
 
-/// Regression: a broker lost and regained a partition's leadership. The new leader epoch reached the broker's metadata before it reached
-/// the replica. The replica then reported its old end offset, which could be below the offset that the interim leader had reported.
+/// Regression: a broker lost and regained a partition's leadership. The new leader epoch reached
+/// the broker's metadata before it reached the replica. The replica then reported its old end
+/// offset, which could be below the offset that the interim leader had reported.
 #[test]
 fn a_reelected_leader_does_not_answer_from_its_old_epoch() {
     with_test_node(&[], |world| async move {
@@ -286,7 +289,8 @@ fn a_reelected_leader_does_not_answer_from_its_old_epoch() {
         assert!(early.is_err(), "{early:?}");
         world.set_local_broker_state(BrokerState::Fenced).await;
         world.set_local_broker_state(BrokerState::Unfenced).await;
-        // The partition has no leader between fencing and unfencing. If the lookup failed at that moment, repeat the lookup.
+        // The partition has no leader between fencing and unfencing. If the lookup failed at that
+        // moment, repeat the lookup.
         let led = match led.await {
             Ok(led) => led,
             Err(code) => {
@@ -300,8 +304,9 @@ fn a_reelected_leader_does_not_answer_from_its_old_epoch() {
     });
 }
 
-/// As in Kafka, a follower checks the request's leader epoch first, so an epoch error takes precedence over `NOT_LEADER_OR_FOLLOWER`.
-/// A follower returns an offset only to a debugging tool, which sends replica id -2.
+/// As in Kafka, a follower checks the request's leader epoch first, so an epoch error takes
+/// precedence over `NOT_LEADER_OR_FOLLOWER`. A follower returns an offset only to a debugging tool,
+/// which sends replica id -2.
 #[test]
 fn a_follower_returns_offsets_only_to_debugging_tools() {
     with_test_node(&[], |world| async move {

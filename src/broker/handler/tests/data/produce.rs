@@ -71,8 +71,8 @@ fn every_supported_produce_version_appends_the_batch() {
     });
 }
 
-/// `Produce` versions 0 to 2 are advertised for compatibility with old clients, but are refused. This is an exception to the rule that
-/// every advertised version works (invariant W3).
+/// `Produce` versions 0 to 2 are advertised for compatibility with old clients, but are refused.
+/// This is an exception to the rule that every advertised version works (invariant W3).
 #[test]
 fn produce_before_version_three_is_refused_per_partition() {
     with_test_node(&[], |world| async move {
@@ -151,7 +151,8 @@ fn undecompressable_batch(codec: Compression) -> Vec<u8> {
     bytes
 }
 
-/// Regression: a batch that could not be decompressed was acknowledged, and no consumer could read past it.
+/// Regression: a batch that could not be decompressed was acknowledged, and no consumer could read
+/// past it.
 #[test]
 fn a_batch_that_cannot_be_decompressed_is_rejected() {
     with_test_node(&[], |world| async move {
@@ -210,8 +211,9 @@ fn the_response_lists_each_invalid_record() {
     });
 }
 
-/// Regression: a small batch that decompressed to gigabytes blocked every connection on the same thread. Now only the batch's own
-/// connection waits (`Reply::Held`), which keeps that connection's batches in order.
+/// Regression: a small batch that decompressed to gigabytes blocked every connection on the same
+/// thread. Now only the batch's own connection waits (`Reply::Held`), which keeps that connection's
+/// batches in order.
 #[test]
 fn a_long_validation_runs_on_a_worker_thread() {
     with_test_node(&[], |world| async move {
@@ -311,7 +313,8 @@ fn unknown_partitions_invalid_acks_and_internal_topics_are_refused() {
     });
 }
 
-/// The request's timeout applies to acknowledgements, so even a timeout of zero leaves time to open the log.
+/// The request's timeout applies to acknowledgements, so even a timeout of zero leaves time to open
+/// the log.
 #[test]
 fn a_batch_with_zero_timeout_still_opens_its_log() {
     with_test_node(&[], |world| async move {
@@ -326,8 +329,9 @@ fn a_batch_with_zero_timeout_still_opens_its_log() {
     });
 }
 
-/// Regression: a read of a new partition opened the log without creating the log's files. Because the log was open, the first produce
-/// request got no extra time for creating the files, and its batch was dropped.
+/// Regression: a read of a new partition opened the log without creating the log's files. Because
+/// the log was open, the first produce request got no extra time for creating the files, and its
+/// batch was dropped.
 #[test]
 fn a_batch_with_zero_timeout_waits_for_the_log_files_to_be_created() {
     with_test_node(&[], |world| async move {
@@ -347,8 +351,8 @@ fn a_batch_with_zero_timeout_waits_for_the_log_files_to_be_created() {
     });
 }
 
-/// Invariant W2: a request with `acks=0` gets no response. A failure must therefore close the connection, or else the client would never
-/// refresh its metadata and find the new leader.
+/// Invariant W2: a request with `acks=0` gets no response. A failure must therefore close the
+/// connection, or else the client would never refresh its metadata and find the new leader.
 #[test]
 fn a_failed_produce_with_acks_0_closes_the_connection() {
     with_test_node(&[], |world| async move {
@@ -428,7 +432,8 @@ fn a_failed_flush_is_answered_as_a_storage_error() {
     });
 }
 
-/// A timeout of zero expires before the flush has finished. `REQUEST_TIMED_OUT` means that the batch may or may not be in the log.
+/// A timeout of zero expires before the flush has finished. `REQUEST_TIMED_OUT` means that the
+/// batch may or may not be in the log.
 #[test]
 fn a_produce_times_out_if_its_flush_misses_the_deadline() {
     with_test_node(&[("flush.on.ack", "true")], |world| async move {
@@ -442,7 +447,8 @@ fn a_produce_times_out_if_its_flush_misses_the_deadline() {
         let response = decode_response::<ProduceRequest<'_>>(&bytes, 9);
         let part = &response.responses[0].partition_responses[0];
         assert_eq!(part.error_code, ErrorCode::RequestTimedOut);
-        // The error must have a message. The message tells the HTTP listener that the batch reached the replica and may have been appended.
+        // The error must have a message. The message tells the HTTP listener that the batch reached
+        // the replica and may have been appended.
         assert!(part.error_message.is_some());
     });
 }
@@ -468,7 +474,8 @@ fn trailing_bytes_after_a_request_are_ignored() {
     });
 }
 
-/// A leader may have been replaced while its process was paused. It must therefore hear from the controller before appending again.
+/// A leader may have been replaced while its process was paused. It must therefore hear from the
+/// controller before appending again.
 #[test]
 fn after_a_process_pause_a_write_waits_for_the_controller() {
     for (is_replaced, expected) in [
@@ -498,8 +505,9 @@ fn after_a_process_pause_a_write_waits_for_the_controller() {
     }
 }
 
-/// Regression: a client with a short timeout produced to a new partition before the leader had created its replica. The batch timed out
-/// while the log was being opened, although the timeout should apply only to acknowledgements.
+/// Regression: a client with a short timeout produced to a new partition before the leader had
+/// created its replica. The batch timed out while the log was being opened, although the timeout
+/// should apply only to acknowledgements.
 #[test]
 fn a_batch_with_zero_timeout_is_appended_to_a_just_created_partition() {
     with_test_node(&[], |world| async move {
@@ -515,7 +523,8 @@ fn a_batch_with_zero_timeout_is_appended_to_a_just_created_partition() {
                     .by_name("t")
                     .is_some()
             };
-            // Busy-poll, so that this task sees the new topic in the metadata before the broker creates the topic's replica.
+            // Busy-poll, so that this task sees the new topic in the metadata before the broker
+            // creates the topic's replica.
             std::future::poll_fn(|task| {
                 if is_known() {
                     return Poll::Ready(());

@@ -1,5 +1,5 @@
-//! Tests of *resting* partitions. A partition is resting if the client has read it to the end and it has not changed since. A fetch must
-//! not read such a partition again until it changes.
+//! Tests of *resting* partitions. A partition is resting if the client has read it to the end and
+//! it has not changed since. A fetch must not read such a partition again until it changes.
 
 use std::pin::pin;
 
@@ -10,7 +10,8 @@ use super::fetch::{assert_waiting, partition_at_offset, record_bytes_per_partiti
 use super::produce::produce;
 use super::*;
 
-/// The number of fetches that a test sends first, so that the logs are open and later fetches skip the unchanged partitions.
+/// The number of fetches that a test sends first, so that the logs are open and later fetches skip
+/// the unchanged partitions.
 const WARM_UP_FETCH_COUNT: usize = 4;
 
 /// A consumer of the three partitions of `t`, with or without a session.

@@ -7,7 +7,8 @@ use ottla_wire::messages::fetch::{FetchGrant, FetchPartition, FetchRequest};
 use super::fetch::{assert_waiting, partition_at_offset, record_bytes_per_partition, request};
 use super::*;
 
-/// A follower with a fetch session for partition 0 of topic "t". The partition starts with one record.
+/// A follower with a fetch session for partition 0 of topic "t". The partition starts with one
+/// record.
 struct Follower {
     client: Client,
     fetch_request: FetchRequest<'static>,
@@ -60,8 +61,9 @@ impl Follower {
     }
 }
 
-/// Returns `(stream id, offset at which the read started, number of batches)` for the first partition of a fetch response. Pipelined
-/// fetches with the same stream id each continue where the previous one ended.
+/// Returns `(stream id, offset at which the read started, number of batches)` for the first
+/// partition of a fetch response. Pipelined fetches with the same stream id each continue where the
+/// previous one ended.
 fn stream_position_and_batch_count(answer: RequestOutcome) -> (i32, i64, usize) {
     let bytes = answer.unwrap().unwrap();
     let response = decode_response::<FetchRequest<'_>>(&bytes, 18);

@@ -26,7 +26,8 @@ async fn while_down(renewal: &Renewal, resolved: &Stored) -> Result<Arc<Security
     renew(&mut last, resolved, ready(Err("down".to_owned()))).await
 }
 
-/// After half of a token's lifetime, one failed renewal discarded the token, and the mirror opened no connection.
+/// After half of a token's lifetime, one failed renewal discarded the token, and the mirror opened
+/// no connection.
 #[tokio::test]
 async fn a_token_is_kept_until_it_expires() {
     for (lifetime, minutes, is_kept) in [

@@ -1,4 +1,5 @@
-//! Tests random sequences of requests from a few clients, two of which share an instance id, with occasional coordinator failovers.
+//! Tests random sequences of requests from a few clients, two of which share an instance id, with
+//! occasional coordinator failovers.
 
 use std::cell::RefCell;
 
@@ -7,7 +8,8 @@ use proptest::test_runner::{Config, TestRunner};
 
 use super::*;
 
-/// Each client's `group.instance.id`. The first three clients are dynamic members, and the last two compete for the same instance id.
+/// Each client's `group.instance.id`. The first three clients are dynamic members, and the last two
+/// compete for the same instance id.
 const INSTANCE_IDS: [Option<&str>; 6] = [None, None, None, Some("i"), Some("j"), Some("j")];
 
 #[derive(Clone, Copy, Debug)]
@@ -28,8 +30,8 @@ enum SimulatedEvent {
         client: usize,
         by_instance: bool,
     },
-    /// Each client sends a heartbeat. It then sends `SyncGroup` if the heartbeat succeeded, and otherwise `JoinGroup`. Clients that lack a
-    /// member id or await a response are skipped.
+    /// Each client sends a heartbeat. It then sends `SyncGroup` if the heartbeat succeeded, and
+    /// otherwise `JoinGroup`. Clients that lack a member id or await a response are skipped.
     Everybody,
     Pass(u64),
     Move,
@@ -83,7 +85,8 @@ struct GroupSimulation {
     waiting: BTreeMap<AskId, usize>,
     /// The new member id that was generated for each join.
     generated_ids: BTreeMap<AskId, String>,
-    /// For each generation, the recipient of each delivered assignment. A recipient is named by its instance id, or else its member id.
+    /// For each generation, the recipient of each delivered assignment. A recipient is named by its
+    /// instance id, or else its member id.
     told: BTreeMap<i32, BTreeMap<Bytes, String>>,
     seen: BTreeMap<&'static str, u64>,
 }
@@ -157,7 +160,8 @@ impl GroupSimulation {
         self.check_group_invariants();
     }
 
-    /// Each member without a waiting request sends a heartbeat. It then sends `SyncGroup` if the heartbeat succeeded, or else `JoinGroup`.
+    /// Each member without a waiting request sends a heartbeat. It then sends `SyncGroup` if the
+    /// heartbeat succeeded, or else `JoinGroup`.
     fn heartbeat_all_then_join_or_sync(&mut self) {
         for client in 0..INSTANCE_IDS.len() {
             let is_free = !self.waiting.values().any(|waits| *waits == client);
@@ -215,7 +219,8 @@ impl GroupSimulation {
         }
     }
 
-    /// Sends `SyncGroup`, and returns its error if it fails at once. Tags each assignment with the request's id, to trace its origin later.
+    /// Sends `SyncGroup`, and returns its error if it fails at once. Tags each assignment with the
+    /// request's id, to trace its origin later.
     fn sync(&mut self, client: usize, is_late: bool) -> Option<GroupError> {
         let by = self.client_identity(client, is_late);
         let assigner = self.fixture.request_count;
@@ -234,7 +239,8 @@ impl GroupSimulation {
         }
     }
 
-    /// Simulates a failover. Waiting requests are lost, and the group is rebuilt from its last record.
+    /// Simulates a failover. Waiting requests are lost, and the group is rebuilt from its last
+    /// record.
     fn simulate_failover(&mut self) {
         *self.seen.entry("move").or_default() += 1;
         let group = match self.fixture.written.last() {
@@ -246,8 +252,9 @@ impl GroupSimulation {
         self.fixture.run_on_group(ClassicGroup::start);
     }
 
-    /// Adds `error` to the simulation's statistics. If the error concerns the client's identity, generation or protocol, also asserts that
-    /// the group is unchanged (invariant C4). `before` is the group's `Debug` output from before the request.
+    /// Adds `error` to the simulation's statistics. If the error concerns the client's identity,
+    /// generation or protocol, also asserts that the group is unchanged (invariant C4). `before` is
+    /// the group's `Debug` output from before the request.
     fn note_error(&mut self, error: &GroupError, before: &str) {
         let name = match error {
             GroupError::UnknownMemberId => "unknown",
@@ -302,8 +309,9 @@ impl GroupSimulation {
         }
     }
 
-    /// Checks invariant C1 for `part`, the assignment that `client` has received. All non-empty assignments of a generation must come from
-    /// the same `SyncGroup` request, and no two members may receive the same one.
+    /// Checks invariant C1 for `part`, the assignment that `client` has received. All non-empty
+    /// assignments of a generation must come from the same `SyncGroup` request, and no two members
+    /// may receive the same one.
     fn check_delivered_assignment(&mut self, client: usize, part: &Bytes) {
         self.count_outcome("synced");
         if part.is_empty() {
@@ -365,7 +373,8 @@ fn random_requests_preserve_the_group_invariants() {
         for event in events {
             history.apply_and_check_event(event);
         }
-        // After an hour without requests, every waiting request must have been answered and every member must have expired.
+        // After an hour without requests, every waiting request must have been answered and every
+        // member must have expired.
         history.fixture.advance_millis(3_600_000);
         history.deliver_responses();
         history.check_group_invariants();

@@ -82,8 +82,8 @@ fn only_the_leader_receives_the_member_list() {
     assert!(follower.members.is_empty() && !follower.skip_assignment);
 }
 
-/// A classic group is stored as a single record, with all its members. A join is therefore refused if the new member would make that
-/// record too large for a batch.
+/// A classic group is stored as a single record, with all its members. A join is therefore refused
+/// if the new member would make that record too large for a batch.
 #[test]
 fn a_join_is_refused_if_the_group_record_would_exceed_a_batch() {
     let mut fixture = GroupFixture::stable_group(&["a"]);
@@ -100,8 +100,9 @@ fn a_join_is_refused_if_the_group_record_would_exceed_a_batch() {
     assert!(fixture.is_unanswered(small));
 }
 
-/// Regression: the size of a group's record was overestimated. The estimate included the metadata of every assignor that a member offered,
-/// counted a rejoining member twice, and included both the old and the new assignments.
+/// Regression: the size of a group's record was overestimated. The estimate included the metadata
+/// of every assignor that a member offered, counted a rejoining member twice, and included both the
+/// old and the new assignments.
 #[test]
 fn the_group_record_size_limit_counts_only_stored_bytes() {
     let large = |mut join: Join| {

@@ -1,4 +1,5 @@
-//! Tests a classic group's rules for committing, expiring and deleting offsets, and its `DescribeGroups` response.
+//! Tests a classic group's rules for committing, expiring and deleting offsets, and its
+//! `DescribeGroups` response.
 
 use ottla_wire::messages::data::consumer_protocol_subscription::ConsumerProtocolSubscription;
 use ottla_wire::versioned;

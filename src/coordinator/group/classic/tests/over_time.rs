@@ -167,7 +167,8 @@ fn a_heartbeat_with_a_wrong_generation_does_not_refresh_the_session() {
 
 #[test]
 fn a_pending_member_does_not_keep_a_group_from_becoming_empty() {
-    // Client "b" has received a member id but has not joined with it. When "a" leaves, the group becomes empty without waiting for "b".
+    // Client "b" has received a member id but has not joined with it. When "a" leaves, the group
+    // becomes empty without waiting for "b".
     let mut fixture = GroupFixture::stable_group(&["a"]);
     fixture.join(Join {
         must_know_id: true,

@@ -15,7 +15,8 @@ impl GroupFixture {
     }
 }
 
-/// Sends a fixed series of requests to a stable group with the leader "a" and the follower "b", and returns the responses.
+/// Sends a fixed series of requests to a stable group with the leader "a" and the follower "b", and
+/// returns the responses.
 fn send_scripted_requests(mut fixture: GroupFixture) -> Vec<String> {
     let mut seen = vec![];
     seen.push(format!("{:?}", fixture.group.describe()));
@@ -60,11 +61,11 @@ fn a_failover_restarts_the_session_timeouts() {
     assert_eq!(moved.state(), "Empty");
 }
 
-/// The coordinator stores a generation id before it tells the members. If the next coordinator loads a generation that has no assignment
-/// yet, it starts a new generation.
+/// The coordinator stores a generation id before it tells the members. If the next coordinator
+/// loads a generation that has no assignment yet, it starts a new generation.
 ///
-/// Regression: after a failover during a rebalance, the new coordinator reused the generation id for other members, and then
-/// accepted the old group leader's delayed assignment.
+/// Regression: after a failover during a rebalance, the new coordinator reused the generation id
+/// for other members, and then accepted the old group leader's delayed assignment.
 #[test]
 fn a_generation_id_is_not_reused_after_a_failover() {
     let mut fixture = GroupFixture::new();

@@ -1,4 +1,5 @@
-//! Tests static membership (KIP-345). A member keeps its assignment across a restart, and only one member can hold an instance id.
+//! Tests static membership (KIP-345). A member keeps its assignment across a restart, and only one
+//! member can hold an instance id.
 
 use super::*;
 
@@ -300,8 +301,9 @@ fn the_sync_timeout_still_applies_after_a_static_member_restarts() {
     assert_eq!(fixture.member_ids(), ["a"]);
 }
 
-/// Creates a group of four static members, and restarts the member "a0", which returns as "b0". After such a restart, a large group briefly
-/// delays the joins of other restarted members. A low `work_at_once` makes this small group do so too.
+/// Creates a group of four static members, and restarts the member "a0", which returns as "b0".
+/// After such a restart, a large group briefly delays the joins of other restarted members. A low
+/// `work_at_once` makes this small group do so too.
 fn group_that_delays_static_rejoins() -> GroupFixture {
     let joins = (0..4).map(|n| static_join_request(&format!("i{n}"), &format!("a{n}")));
     let mut fixture = GroupFixture::stable_group_from_joins(joins.collect());
@@ -312,7 +314,8 @@ fn group_that_delays_static_rejoins() -> GroupFixture {
     fixture
 }
 
-/// Regression: when all members restarted, the coordinator wrote the whole group's record once for each member.
+/// Regression: when all members restarted, the coordinator wrote the whole group's record once for
+/// each member.
 #[test]
 fn a_large_group_writes_one_record_for_several_static_rejoins() {
     let mut fixture = group_that_delays_static_rejoins();

@@ -1,7 +1,10 @@
-//! The uniform assignor for members that subscribe to different topics. A member's *load* is its number of partitions.
+//! The uniform assignor for members that subscribe to different topics. A member's *load* is its
+//! number of partitions.
 //!
-//! - A partition's owner has at most one partition more than any other subscriber of the topic, unless balancing hit its round limit.
-//! - A partition moves only to balance the loads, or because its owner no longer subscribes to the topic.
+//! - A partition's owner has at most one partition more than any other subscriber of the topic,
+//!   unless balancing hit its round limit.
+//! - A partition moves only to balance the loads, or because its owner no longer subscribes to the
+//!   topic.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -12,11 +15,13 @@ use super::{Assignment, AssignorInput, count_partitions, subscribers_by_topic};
 use crate::group::names::MemberId;
 use crate::group::request::Partitions;
 
-/// The maximum number of balancing rounds over all topics. Several rounds can be needed, because balancing one topic can unbalance another.
-/// Balancing always converges, so this limit only bounds the running time.
+/// The maximum number of balancing rounds over all topics. Several rounds can be needed, because
+/// balancing one topic can unbalance another. Balancing always converges, so this limit only bounds
+/// the running time.
 const BALANCING_ROUNDS_MAX: usize = 16;
 
-/// Assigns the unassigned partitions, and then moves partitions between each topic's subscribers to even out their partition counts.
+/// Assigns the unassigned partitions, and then moves partitions between each topic's subscribers to
+/// even out their partition counts.
 pub(super) fn assign(subscribers: &AssignorInput<'_>) -> Assignment {
     let (kept, free) = subscribers.split_retained_partitions();
     let mut builder = AssignmentBuilder::new(subscribers, kept);
@@ -40,7 +45,8 @@ pub(super) fn assign(subscribers: &AssignorInput<'_>) -> Assignment {
     builder.into_assignment()
 }
 
-/// Returns the topics in assignment order: most partitions per subscriber first, because such topics are the hardest to balance.
+/// Returns the topics in assignment order: most partitions per subscriber first, because such
+/// topics are the hardest to balance.
 fn topics_in_assignment_order(
     subscribers: &AssignorInput<'_>,
     members_of: &BTreeMap<TopicId, Vec<usize>>,
@@ -67,7 +73,8 @@ struct AssignmentBuilder {
 
 impl AssignmentBuilder {
     fn new(subscribers: &AssignorInput<'_>, kept: Assignment) -> Self {
-        // `kept` and `subscribers.members` have the same keys, so a member has the same position in both.
+        // `kept` and `subscribers.members` have the same keys, so a member has the same position in
+        // both.
         let (ids, held): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
         let counts = held.iter().map(count_partitions).collect();
         Self {
@@ -78,7 +85,8 @@ impl AssignmentBuilder {
         }
     }
 
-    /// For each subscriber of the topic: the total number of partitions that it holds, and its index in `ids`.
+    /// For each subscriber of the topic: the total number of partitions that it holds, and its
+    /// index in `ids`.
     fn subscriber_loads(&self, topic: TopicId) -> impl Iterator<Item = (usize, usize)> {
         let positions = self.subscribers.get(&topic).map_or(&[][..], Vec::as_slice);
         positions.iter().map(|at| (self.counts[*at], *at))
@@ -104,9 +112,11 @@ impl AssignmentBuilder {
         }
     }
 
-    /// Moves the topic's partitions from the most loaded to the least loaded subscribers, and returns how many have moved.
+    /// Moves the topic's partitions from the most loaded to the least loaded subscribers, and
+    /// returns how many have moved.
     ///
-    /// The highest load only falls and the lowest only rises, so no member both loses and gains partitions in one call.
+    /// The highest load only falls and the lowest only rises, so no member both loses and gains
+    /// partitions in one call.
     fn balance_topic(&mut self, topic: TopicId) -> usize {
         let Some((lowest, _)) = self.subscriber_loads(topic).min() else {
             return 0;

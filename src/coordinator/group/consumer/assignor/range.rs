@@ -1,7 +1,9 @@
 //! The range assignor, which gives each subscriber a contiguous range of each topic's partitions.
 //!
-//! - If topics have the same subscribers and the same number of partitions, a member gets the same partition indexes in each.
-//! - Static members come first, sorted by instance id, so they keep their partitions when their member ids change.
+//! - If topics have the same subscribers and the same number of partitions, a member gets the same
+//!   partition indexes in each.
+//! - Static members come first, sorted by instance id, so they keep their partitions when their
+//!   member ids change.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +12,8 @@ use ottla_metadata::PartitionIndex;
 use super::{Assignment, AssignorInput, Subscriber, subscribers_by_topic};
 use crate::group::names::MemberId;
 
-/// Divides each topic's partitions among its subscribers, in contiguous ranges of nearly equal size.
+/// Divides each topic's partitions among its subscribers, in contiguous ranges of nearly equal
+/// size.
 pub(super) fn assign(subscribers: &AssignorInput<'_>) -> Assignment {
     let mut members: Vec<(&MemberId, &Subscriber<'_>)> = subscribers.members.iter().collect();
     members.sort_by_key(|(id, member)| (member.instance.is_none(), member.instance, *id));

@@ -5,8 +5,8 @@ use uuid::Uuid;
 
 use super::*;
 
-/// A test input for an assignor. `members` has each member's id, instance id and subscribed topics. A topic is identified by its index
-/// in `counts`, which has the topics' partition counts.
+/// A test input for an assignor. `members` has each member's id, instance id and subscribed topics.
+/// A topic is identified by its index in `counts`, which has the topics' partition counts.
 #[derive(Clone, Debug)]
 struct AssignorTestCase {
     members: Vec<(String, Option<InstanceId>, BTreeSet<u8>)>,
@@ -211,8 +211,9 @@ fn random_input(same: bool) -> impl Strategy<Value = AssignorTestCase> {
 }
 
 proptest! {
-    /// All members subscribe to the same topics. Whatever the previous assignment was, each subscribed partition gets exactly one owner
-    /// (invariant C1), and the members' partition counts differ by at most one.
+    /// All members subscribe to the same topics. Whatever the previous assignment was, each
+    /// subscribed partition gets exactly one owner (invariant C1), and the members' partition
+    /// counts differ by at most one.
     #[test]
     fn the_uniform_assignor_balances_equal_subscriptions_without_needless_moves(
         before in random_input(true),
@@ -245,8 +246,8 @@ proptest! {
         }
     }
 
-    /// Each subscribed partition has exactly one owner (invariant C1). The owner has at most one partition more than any other
-    /// subscriber of the partition's topic.
+    /// Each subscribed partition has exactly one owner (invariant C1). The owner has at most one
+    /// partition more than any other subscriber of the partition's topic.
     #[test]
     fn the_uniform_assignor_balances_random_mixed_subscriptions(before in random_input(false), after in random_input(false)) {
         let old = before.run_assignor(Assignor::Uniform, &Assignment::new());
@@ -264,7 +265,8 @@ proptest! {
         prop_assert_eq!(&after.run_assignor(Assignor::Uniform, &new), &new, "asked again, nothing moves");
     }
 
-    /// Each subscribed partition has exactly one owner (invariant C1), and each member's partitions of a topic are contiguous.
+    /// Each subscribed partition has exactly one owner (invariant C1), and each member's partitions
+    /// of a topic are contiguous.
     #[test]
     fn the_range_assignor_assigns_all_partitions_in_contiguous_ranges(question in random_input(false)) {
         let assignment = question.run_assignor(Assignor::Range, &Assignment::new());

@@ -18,8 +18,8 @@ pub(super) fn assign(subscribers: &AssignorInput<'_>) -> Assignment {
     let mut larger_shares = total % member_count;
     let (mut assignment, mut free) = subscribers.split_retained_partitions();
 
-    // If the division leaves a remainder, some members get one extra partition. Choose the members that already own the most
-    // partitions, so that the fewest partitions move.
+    // If the division leaves a remainder, some members get one extra partition. Choose the members
+    // that already own the most partitions, so that the fewest partitions move.
     let mut by_count: Vec<(usize, MemberId)> = assignment
         .iter()
         .map(|(id, partitions)| (count_partitions(partitions), id.clone()))
@@ -42,8 +42,8 @@ pub(super) fn assign(subscribers: &AssignorInput<'_>) -> Assignment {
     assignment
 }
 
-/// Assigns the `free` partitions round-robin, so that each topic is spread over the members. `rooms` has the number of partitions that
-/// each member still needs.
+/// Assigns the `free` partitions round-robin, so that each topic is spread over the members.
+/// `rooms` has the number of partitions that each member still needs.
 fn assign_round_robin(
     mut free: Vec<(TopicId, PartitionIndex)>,
     mut rooms: Vec<(usize, MemberId)>,

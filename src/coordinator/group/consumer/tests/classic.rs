@@ -12,10 +12,12 @@ fn no_partitions() -> Partitions {
     Partitions::new()
 }
 
-/// Creates a group in which the classic member `c` owns both partitions, and `m` has just joined with the new protocol.
+/// Creates a group in which the classic member `c` owns both partitions, and `m` has just joined
+/// with the new protocol.
 fn mixed_protocol_group() -> World {
     let mut world = World::new(&[("t", 2)]);
-    // This policy forbids downgrades, so the group remains a consumer group while the classic member `c` is its only member.
+    // This policy forbids downgrades, so the group remains a consumer group while the classic
+    // member `c` is its only member.
     world.settings.consumer.migration = MigrationPolicy::Upgrade;
     world.heartbeat_ok(&join_heartbeat("m", &["t"]));
     world.heartbeat_ok(&bare_heartbeat("m", -1));
@@ -323,14 +325,15 @@ fn a_static_member_keeps_its_partitions_when_it_switches_protocols() {
         world.send_classic_heartbeat(&stranger),
         Err(FencedInstanceId)
     );
-    // The static member switches back from the classic to the consumer protocol. It does not leave the group first, because a
-    // classic static member sends no `LeaveGroup`.
+    // The static member switches back from the classic to the consumer protocol. It does not leave
+    // the group first, because a classic static member sends no `LeaveGroup`.
     let heard = world.heartbeat_ok(&with_instance_id("i", join_heartbeat("m2", &["t"])));
     assert_eq!(heard.assignment, Some(world.partitions("t", &[0, 1])));
 }
 
-/// Regression: after being fenced, librdkafka resets its member id but still reports its old partitions. The coordinator answered
-/// `UNKNOWN_MEMBER_ID`, so the client repeated the same request forever.
+/// Regression: after being fenced, librdkafka resets its member id but still reports its old
+/// partitions. The coordinator answered `UNKNOWN_MEMBER_ID`, so the client repeated the same
+/// request forever.
 #[test]
 fn a_static_join_without_a_member_id_may_report_stale_partitions() {
     let mut world = mixed_protocol_group();
@@ -384,7 +387,8 @@ fn each_leaving_member_gets_its_own_result() {
     );
 }
 
-/// KAFKA-18188: an operator can use `LeaveGroup` to remove members of the new protocol too, by instance id or by member id.
+/// KAFKA-18188: an operator can use `LeaveGroup` to remove members of the new protocol too, by
+/// instance id or by member id.
 #[test]
 fn a_leave_group_request_can_remove_members_of_the_new_protocol() {
     let mut world = mixed_protocol_group();

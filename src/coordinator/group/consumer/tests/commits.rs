@@ -102,9 +102,10 @@ fn a_member_must_fetch_offsets_with_its_current_epoch() {
 
 /// Invariant C4: a member cannot use an old epoch to commit for a partition that it has revoked.
 ///
-/// Regression: one heartbeat completed the revocation of partition 2 and began to revoke partition 1. Partition 2 wrongly stayed in
-/// `assigned_since`, so the member could still commit for it. The stale entry was not written to the log, so the state in memory
-/// also differed from the state that a new coordinator would load.
+/// Regression: one heartbeat completed the revocation of partition 2 and began to revoke
+/// partition 1. Partition 2 wrongly stayed in `assigned_since`, so the member could still commit
+/// for it. The stale entry was not written to the log, so the state in memory also differed from
+/// the state that a new coordinator would load.
 #[test]
 fn c4_the_assignment_epoch_of_a_revoked_partition_is_forgotten() {
     let topic = TopicId::from_wire([1; 16]).unwrap();

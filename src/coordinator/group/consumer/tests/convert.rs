@@ -1,4 +1,5 @@
-//! Tests the upgrade of a classic group to a consumer group, and the downgrade back, while the members keep running.
+//! Tests the upgrade of a classic group to a consumer group, and the downgrade back, while the
+//! members keep running.
 
 use ottla_config::group::MigrationPolicy;
 
@@ -6,7 +7,8 @@ use super::*;
 use crate::group::classic::ClassicGroup;
 use crate::group::record::{ClassicMemberValue, ClassicValue};
 
-/// Builds the record of a stable classic group at generation 5. `members` has each member's id and its partitions of topic `t`.
+/// Builds the record of a stable classic group at generation 5. `members` has each member's id and
+/// its partitions of topic `t`.
 fn classic_group_record(world: &World, members: &[(&str, &[i32])]) -> ClassicValue {
     let subscription = world.encode_subscription(&["t"], &Partitions::new());
     let members = members.iter().map(|(id, indexes)| ClassicMemberValue {
@@ -141,9 +143,10 @@ fn an_upgrade_needs_compatible_members_and_a_policy_that_allows_it() {
     }
 }
 
-/// Regression: while a classic group waits for its leader's `SyncGroup`, its record in the log has no assignments. A coordinator loaded
-/// such a group, and upgraded it to the consumer protocol when a new member joined. That member immediately received partitions that a
-/// cooperative member (here `a`) was still consuming.
+/// Regression: while a classic group waits for its leader's `SyncGroup`, its record in the log has
+/// no assignments. A coordinator loaded such a group, and upgraded it to the consumer protocol when
+/// a new member joined. That member immediately received partitions that a cooperative member (here
+/// `a`) was still consuming.
 #[test]
 fn cooperative_members_keep_their_partitions_in_an_upgrade_during_a_rebalance() {
     let mut world = World::new(&[("t", 4)]);
@@ -156,7 +159,8 @@ fn cooperative_members_keep_their_partitions_in_an_upgrade_during_a_rebalance() 
     assert_eq!(world.current_assignment("a").assigned, all);
     let heard = world.heartbeat_ok(&join_heartbeat("m", &["t"]));
     assert_eq!(heard.assignment, Some(Partitions::new()));
-    // The classic member `a` rejoins twice: to learn what to revoke, and to confirm the revocation. Only then does `m` get partitions.
+    // The classic member `a` rejoins twice: to learn what to revoke, and to confirm the revocation.
+    // Only then does `m` get partitions.
     world
         .send_join_group(&world.join_group_request("a", &["t"], &all))
         .unwrap();
@@ -190,8 +194,8 @@ fn an_upgrade_prefers_the_stored_assignment_to_reported_ownership() {
     );
 }
 
-/// While member `a` is revoking a partition, the consumer group is converted to a classic group and back. `a` must still own that
-/// partition afterwards.
+/// While member `a` is revoking a partition, the consumer group is converted to a classic group and
+/// back. `a` must still own that partition afterwards.
 #[test]
 fn a_partition_pending_revocation_keeps_its_owner_across_a_downgrade_and_an_upgrade() {
     let mut world = World::new(&[("t", 2)]);
@@ -214,8 +218,9 @@ fn a_partition_pending_revocation_keeps_its_owner_across_a_downgrade_and_an_upgr
     assert_eq!(world.current_assignment("a").assigned, all);
 }
 
-/// Regression: the classic leader computed its assignment before topic `t` grew from one partition to three. A static member then
-/// switched protocols without changing its subscription, and the two added partitions were never assigned.
+/// Regression: the classic leader computed its assignment before topic `t` grew from one partition
+/// to three. A static member then switched protocols without changing its subscription, and the two
+/// added partitions were never assigned.
 #[test]
 fn partitions_that_the_classic_leader_omitted_are_assigned_after_an_upgrade() {
     let mut world = World::new(&[("t", 3)]);
@@ -323,8 +328,8 @@ fn the_first_assignment_after_an_upgrade_does_not_wait_for_the_interval() {
     assert!(!world.target_assignment("m").is_empty());
 }
 
-/// Regression: a classic member could join although migration was disabled, and its join fenced the running member that had the same
-/// instance id.
+/// Regression: a classic member could join although migration was disabled, and its join fenced the
+/// running member that had the same instance id.
 #[test]
 fn no_classic_member_joins_while_migration_is_disabled() {
     let mut world = World::new(&[("t", 2)]);

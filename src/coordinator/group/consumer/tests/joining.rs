@@ -1,4 +1,5 @@
-//! Tests which heartbeats are accepted, and how the group epoch, the assignment epoch and the member epochs advance.
+//! Tests which heartbeats are accepted, and how the group epoch, the assignment epoch and the
+//! member epochs advance.
 
 use super::*;
 use GroupError::{
@@ -54,7 +55,8 @@ fn an_invalid_heartbeat_gets_the_same_error_as_in_kafka() {
         ..good.clone()
     };
     assert_eq!(world.heartbeat_err(&unknown), UnsupportedAssignor);
-    // If a heartbeat has both an invalid field and an unsupported assignor, the error is about the invalid field.
+    // If a heartbeat has both an invalid field and an unsupported assignor, the error is about the
+    // invalid field.
     let both = ConsumerHeartbeat {
         rack: Some("".into()),
         ..unknown
@@ -85,8 +87,8 @@ fn a_response_omits_an_assignment_that_the_member_already_knows() {
             .assignment,
         None
     );
-    // A heartbeat with all fields set is what a client sends after a failed request. Such a client may have missed its assignment, so the
-    // response repeats it.
+    // A heartbeat with all fields set is what a client sends after a failed request. Such a client
+    // may have missed its assignment, so the response repeats it.
     let full = ConsumerHeartbeat {
         epoch: 1,
         owned: Some(all.clone()),
@@ -149,7 +151,8 @@ fn a_heartbeat_with_a_wrong_member_epoch_is_fenced() {
         2
     );
     world.heartbeat_ok(&heartbeat_with_partitions("a", 2, &kept));
-    // A heartbeat with the member's previous epoch is refused if it does not list the partitions that the member owns.
+    // A heartbeat with the member's previous epoch is refused if it does not list the partitions
+    // that the member owns.
     assert!(matches!(
         world.heartbeat_err(&bare_heartbeat("a", 1)),
         FencedMemberEpoch(_)
@@ -223,8 +226,8 @@ fn the_group_uses_the_assignor_that_most_members_request() {
             ..join_heartbeat(member, &["t", "u"])
         });
     }
-    // Two of the three members asked for the range assignor. It splits the four partitions of each topic in the same way: two for "a",
-    // and one each for "b" and "c".
+    // Two of the three members asked for the range assignor. It splits the four partitions of each
+    // topic in the same way: two for "a", and one each for "b" and "c".
     let first = world.target_assignment("a");
     assert_eq!(first[&world.topic_id("t")], first[&world.topic_id("u")]);
     assert_eq!(first[&world.topic_id("t")].len(), 2);
@@ -282,8 +285,8 @@ fn a_deleted_group_leaves_no_state() {
     assert!(world.group.is_nothing());
 }
 
-/// Regression: `ConsumerGroupDescribe` showed no owner for a partition that was being revoked. Operators could therefore not see which
-/// member was delaying a rebalance.
+/// Regression: `ConsumerGroupDescribe` showed no owner for a partition that was being revoked.
+/// Operators could therefore not see which member was delaying a rebalance.
 #[test]
 fn a_members_description_includes_its_unrevoked_partitions() {
     let mut world = World::new(&[("t", 2)]);

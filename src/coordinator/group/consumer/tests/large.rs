@@ -9,11 +9,13 @@ fn assignor_run_count(world: &World) -> usize {
     world.log.iter().filter(is_target).count()
 }
 
-/// Regression: each join computed the whole assignment, so the work grew quadratically with the number of joins.
+/// Regression: each join computed the whole assignment, so the work grew quadratically with the
+/// number of joins.
 #[test]
 fn simultaneous_joins_to_a_large_group_run_the_assignor_once() {
-    // Each case has the partition count, whether the operator has explicitly set the assignment interval to 0, and the expected number
-    // of assignor runs for ten joins. The group counts as large with 1,200 partitions, but not with 800.
+    // Each case has the partition count, whether the operator has explicitly set the assignment
+    // interval to 0, and the expected number of assignor runs for ten joins. The group counts as
+    // large with 1,200 partitions, but not with 800.
     for (partition_count, is_given, expected) in
         [(800, false, 10), (1200, false, 1), (1200, true, 10)]
     {
@@ -34,7 +36,8 @@ fn simultaneous_joins_to_a_large_group_run_the_assignor_once() {
 fn equal_subscriptions_are_stored_and_hashed_once() {
     let mut world = World::new(&[("t", 1), ("u", 1)]);
     world.heartbeat_ok(&join_heartbeat("a", &["t", "u"]));
-    // Put a fake value in the cached hash. The value survives only as long as the group does not hash its topics again.
+    // Put a fake value in the cached hash. The value survives only as long as the group does not
+    // hash its topics again.
     world.group.cached_topics_hash = Some(7);
     world.heartbeat_ok(&join_heartbeat("b", &["t", "u"]));
     world.heartbeat_ok(&join_heartbeat("c", &["t"]));

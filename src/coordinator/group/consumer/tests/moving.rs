@@ -21,8 +21,9 @@ fn a_partition_is_revoked_before_it_is_reassigned() {
         (1, Some(world.partitions("t", &[0])))
     );
     assert_eq!(world.heartbeat_ok(&bare_heartbeat("b", 2)).assignment, None);
-    // `b` must wait until `a` confirms that it has revoked partition 1. Neither of the next two heartbeats does so: the first still
-    // lists partition 1 as owned, and the second has no list of owned partitions.
+    // `b` must wait until `a` confirms that it has revoked partition 1. Neither of the next two
+    // heartbeats does so: the first still lists partition 1 as owned, and the second has no list of
+    // owned partitions.
     let both = world.partitions("t", &[0, 1]);
     assert_eq!(
         world
@@ -107,8 +108,8 @@ fn a_failover_restarts_the_session_and_rebalance_timeouts() {
     world.advance_seconds(44);
     world.heartbeat_ok(&bare_heartbeat("b", 2));
     world.heartbeat_ok(&bare_heartbeat("a", 1));
-    // The failover restarted the rebalance timeout of 300 s too. 44 s have passed since then, so `a` survives the 250 s of this loop,
-    // and is fenced 6 s later.
+    // The failover restarted the rebalance timeout of 300 s too. 44 s have passed since then, so
+    // `a` survives the 250 s of this loop, and is fenced 6 s later.
     for _ in 0..25 {
         world.advance_seconds(10);
         world.heartbeat_ok(&bare_heartbeat("b", 2));
@@ -178,7 +179,8 @@ fn a_recreated_topic_counts_as_a_different_topic() {
     world.create_topic("t", 1);
     let new = world.partitions("t", &[0]);
     assert_ne!(old, new);
-    // The member must revoke the deleted topic's partition before it gets the recreated topic's partition.
+    // The member must revoke the deleted topic's partition before it gets the recreated topic's
+    // partition.
     let heard = world.heartbeat_ok(&bare_heartbeat("a", 1));
     assert_eq!(heard.assignment, Some(Partitions::new()));
     let heard = world.heartbeat_ok(&heartbeat_with_partitions("a", 1, &Partitions::new()));
@@ -194,7 +196,8 @@ fn unsubscribed_partitions_are_added_to_a_pending_revocation() {
         .heartbeat_ok(&bare_heartbeat("a", 1))
         .assignment
         .unwrap();
-    // `a` unsubscribes from everything while it is revoking one partition. One heartbeat then confirms the revocation of both partitions.
+    // `a` unsubscribes from everything while it is revoking one partition. One heartbeat then
+    // confirms the revocation of both partitions.
     let none = ConsumerHeartbeat {
         topics: Some(BTreeSet::new()),
         ..bare_heartbeat("a", 1)
@@ -226,7 +229,8 @@ fn a_member_with_an_unknown_state_code_is_fenced_until_it_owns_no_partitions() {
     assert_eq!(world.group_state(), "Stable");
 }
 
-/// KIP-1263: the coordinator computes at most one target assignment per assignment interval, so one computation covers several joins.
+/// KIP-1263: the coordinator computes at most one target assignment per assignment interval, so one
+/// computation covers several joins.
 #[test]
 fn a_new_target_assignment_waits_for_the_assignment_interval() {
     let mut world = World::new(&[("t", 2)]);

@@ -57,7 +57,8 @@ fn an_invalid_pattern_is_rejected_and_changes_nothing() {
     let refused = world.heartbeat_err(&join_heartbeat_with_regex("m", "t("));
     assert!(matches!(refused, GroupError::InvalidRegularExpression(_)));
     assert!(world.group.is_nothing());
-    // A join with an invalid pattern must not replace a static member that has left temporarily (epoch -2).
+    // A join with an invalid pattern must not replace a static member that has left temporarily
+    // (epoch -2).
     world.heartbeat_ok(&with_instance_id("i", join_heartbeat("m", &["t"])));
     world.heartbeat_ok(&with_instance_id("i", bare_heartbeat("m", -2)));
     world.heartbeat_err(&with_instance_id("i", join_heartbeat_with_regex("n", "[")));
@@ -137,7 +138,8 @@ fn a_loaded_group_resolves_its_unresolved_patterns() {
     assert_eq!(world.group.durable_state.resolved_patterns().len(), 1);
 }
 
-/// Regression: a member that sent a new pattern with each heartbeat made the coordinator scan all topic names each time.
+/// Regression: a member that sent a new pattern with each heartbeat made the coordinator scan all
+/// topic names each time.
 #[test]
 fn new_patterns_beyond_the_limit_wait_for_the_next_refresh() {
     let mut world = World::new(&[("ta", 1)]);
@@ -155,7 +157,8 @@ fn new_patterns_beyond_the_limit_wait_for_the_next_refresh() {
         );
     }
     assert_eq!(world.current_assignment("m").assigned, Partitions::new());
-    // Although matching new patterns is now postponed, an invalid pattern is still refused immediately.
+    // Although matching new patterns is now postponed, an invalid pattern is still refused
+    // immediately.
     let bad = ConsumerHeartbeat {
         epoch,
         ..join_heartbeat_with_regex("m", "(")

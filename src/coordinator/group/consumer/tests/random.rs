@@ -1,4 +1,5 @@
-//! Tests members that act randomly and lose responses. No partition may have two consumers (invariant C1), and the group must converge.
+//! Tests members that act randomly and lose responses. No partition may have two consumers
+//! (invariant C1), and the group must converge.
 
 use ottla_config::group::MigrationPolicy;
 use proptest::prelude::*;
@@ -10,8 +11,8 @@ use super::*;
 enum OwnershipReport {
     /// The member has applied its latest assignment, and reports it.
     Done,
-    /// The member is still applying its assignment, and omits its owned partitions. In a full heartbeat, where no field may be omitted,
-    /// it reports its old partitions.
+    /// The member is still applying its assignment, and omits its owned partitions. In a full
+    /// heartbeat, where no field may be omitted, it reports its old partitions.
     Silent,
     /// The member has not started to apply its assignment, and reports its old partitions.
     Lagging,
@@ -121,8 +122,9 @@ impl SimulatedConsumer {
             }
             OwnershipReport::Silent if !is_full => None,
             OwnershipReport::Silent | OwnershipReport::Lagging => {
-                // This heartbeat lists only the partitions that the member already owns. The coordinator may then give the rest of the
-                // member's assignment to others, so the member must forget that rest.
+                // This heartbeat lists only the partitions that the member already owns. The
+                // coordinator may then give the rest of the member's assignment to others, so the
+                // member must forget that rest.
                 self.told = intersection(&self.told, &self.owned);
                 Some(self.owned.clone())
             }
@@ -166,7 +168,8 @@ impl SimulatedClassicConsumer {
         *self = Self::new(self.number);
     }
 
-    /// Stores a new assignment. If the assignment lacks partitions that the member owns, the member must revoke them and rejoin.
+    /// Stores a new assignment. If the assignment lacks partitions that the member owns, the member
+    /// must revoke them and rejoin.
     fn receive_assignment(&mut self, assigned: Partitions) {
         self.must_sync = false;
         self.must_join = intersection(&self.owned, &assigned) != self.owned;
@@ -193,7 +196,8 @@ struct Simulation {
 impl Simulation {
     fn new() -> Self {
         let mut world = World::new(&[("ta", 3), ("tb", 2), ("u", 4)]);
-        // Keep the group from being downgraded to a classic group, even if only classic members remain.
+        // Keep the group from being downgraded to a classic group, even if only classic members
+        // remain.
         world.settings.consumer.migration = MigrationPolicy::Upgrade;
         Self {
             world,
@@ -250,7 +254,8 @@ impl Simulation {
                     let gone = self.world.topic_id(TOPICS[topic]);
                     self.world.delete_topic(TOPICS[topic]);
                     self.world.create_topic(TOPICS[topic], 2);
-                    // Classic members identify topics by name, so they can neither consume nor report the deleted topic's partitions.
+                    // Classic members identify topics by name, so they can neither consume nor
+                    // report the deleted topic's partitions.
                     for reader in &mut self.classics {
                         reader.told.remove(&gone);
                         reader.owned.remove(&gone);
@@ -297,7 +302,8 @@ impl Simulation {
     }
 
     fn send_classic_request(&mut self, member: usize, act: ClassicRequest, is_lost: bool) {
-        // Send nothing to an empty group. A classic join would turn it into a classic group, which this test does not model.
+        // Send nothing to an empty group. A classic join would turn it into a classic group, which
+        // this test does not model.
         if self.world.group.is_empty() {
             self.classics[member].reset_membership();
             return;
@@ -388,8 +394,9 @@ impl Simulation {
         self.check_one_consumer_per_partition();
     }
 
-    /// Asserts that no two clients consume the same partition (invariant C1). A client counts as consuming its latest assignment, and any
-    /// older partitions that it has not revoked. Clients that are no longer members of the group are ignored.
+    /// Asserts that no two clients consume the same partition (invariant C1). A client counts as
+    /// consuming its latest assignment, and any older partitions that it has not revoked. Clients
+    /// that are no longer members of the group are ignored.
     fn check_one_consumer_per_partition(&self) {
         let mut seen = BTreeMap::new();
         let readers = self.readers.iter();
@@ -415,7 +422,8 @@ impl Simulation {
         self.world.advance_seconds(11);
         for round in 0..16 {
             for member in 0..MEMBER_COUNT {
-                // The heartbeats of the first round include all optional fields, which makes the coordinator resend each assignment.
+                // The heartbeats of the first round include all optional fields, which makes the
+                // coordinator resend each assignment.
                 self.exchange_heartbeat(member, OwnershipReport::Done, round == 0, false);
                 self.check_invariants();
             }
@@ -504,8 +512,9 @@ fn any_step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(250))]
 
-    /// Tests invariant C1, and that all members eventually reach their target assignments. The simulation also checks that positive epochs
-    /// never decrease, and that a group loaded from the log equals the live group.
+    /// Tests invariant C1, and that all members eventually reach their target assignments. The
+    /// simulation also checks that positive epochs never decrease, and that a group loaded from the
+    /// log equals the live group.
     #[test]
     fn no_partition_has_two_consumers_and_the_group_converges(
         steps in prop::collection::vec(any_step(), 1..120),

@@ -1,4 +1,5 @@
-//! Tests static members, which can leave temporarily and return under a new member id. Only one member can hold an instance id.
+//! Tests static members, which can leave temporarily and return under a new member id. Only one
+//! member can hold an instance id.
 
 use super::*;
 use GroupError::{FencedInstanceId, UnknownMemberId, UnreleasedInstanceId};
@@ -116,7 +117,8 @@ fn a_temporary_leave_frees_the_partitions_pending_revocation() {
     assert_eq!(heard.assignment, Some(world.partitions("t", &[0])));
 }
 
-/// Regression: after all instances had restarted with a different assignor, they kept the old assignor's assignment.
+/// Regression: after all instances had restarted with a different assignor, they kept the old
+/// assignor's assignment.
 #[test]
 fn static_members_that_rejoin_with_another_assignor_get_a_new_assignment() {
     let mut world = world_with_two_static_members();
@@ -130,7 +132,8 @@ fn static_members_that_rejoin_with_another_assignor_get_a_new_assignment() {
                 ..join_heartbeat(new, &["t"])
             },
         ));
-        // Only the first returning member changes the group's assignor, so the assignment epoch is 3 in both iterations.
+        // Only the first returning member changes the group's assignor, so the assignment epoch is
+        // 3 in both iterations.
         assert_eq!(world.group.describe(&world.settings).assignment_epoch, 3);
     }
 }

@@ -92,8 +92,8 @@ fn describe_classic_state(world: &mut World) -> Option<&'static str> {
     }
 }
 
-/// Regression: an invalid `ConsumerGroupHeartbeat` upgraded a classic group before being refused, and the group was then downgraded
-/// again. Each such heartbeat forced all members to rejoin.
+/// Regression: an invalid `ConsumerGroupHeartbeat` upgraded a classic group before being refused,
+/// and the group was then downgraded again. Each such heartbeat forced all members to rejoin.
 #[test]
 fn a_rejected_consumer_heartbeat_does_not_upgrade_a_classic_group() {
     for has_member in [true, false] {
@@ -156,7 +156,8 @@ fn send_join(world: &mut World, join: Join) -> i32 {
     }
 }
 
-/// Creates a group with the classic member `a`, and the static member `m` that uses the new protocol.
+/// Creates a group with the classic member `a`, and the static member `m` that uses the new
+/// protocol.
 pub(super) fn world_with_mixed_protocol_group() -> World {
     let mut world = world_with_classic_group(true);
     let m = ConsumerHeartbeat {
@@ -171,13 +172,15 @@ pub(super) fn world_with_mixed_protocol_group() -> World {
     world
 }
 
-/// A group becomes a classic group again once no member uses the consumer protocol. A static member switches to the classic protocol
-/// by sending `JoinGroup` with its instance id, without leaving first. That join must therefore trigger the group's downgrade.
+/// A group becomes a classic group again once no member uses the consumer protocol. A static member
+/// switches to the classic protocol by sending `JoinGroup` with its instance id, without leaving
+/// first. That join must therefore trigger the group's downgrade.
 #[test]
 fn a_group_is_downgraded_when_its_last_new_protocol_member_rejoins_as_classic() {
     let mut world = world_with_mixed_protocol_group();
-    // The static member rejoins as a classic member, with a changed subscription. The group's epoch, 6, must become the classic generation
-    // unchanged. The other member, `a`, then still has a valid generation, and is asked to rejoin.
+    // The static member rejoins as a classic member, with a changed subscription. The group's
+    // epoch, 6, must become the classic generation unchanged. The other member, `a`, then still has
+    // a valid generation, and is asked to rejoin.
     assert_eq!(
         send_join(&mut world, classic_join_request("", Some("i"), &["t", "u"])),
         6

@@ -11,7 +11,8 @@ use crate::{GroupMachine, batch};
 const RETENTION: Duration = Duration::from_secs(20);
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Creates the group "g" with these members, and with an offset in "t" that is older than the retention period.
+/// Creates the group "g" with these members, and with an offset in "t" that is older than the
+/// retention period.
 fn world_with_old_offset(members: Vec<ConsumerHeartbeat>) -> World {
     let mut world = World::new();
     world.settings.offsets_retention = RETENTION;
@@ -44,11 +45,13 @@ impl World {
     }
 }
 
-/// Regression: for an empty consumer group, the retention period ran from each offset's commit, not from when the group became
-/// empty. The group therefore lost old offsets when its only member restarted.
+/// Regression: for an empty consumer group, the retention period ran from each offset's commit, not
+/// from when the group became empty. The group therefore lost old offsets when its only member
+/// restarted.
 #[test]
 fn an_empty_consumer_group_keeps_its_offsets_for_the_whole_retention() {
-    // A pattern that matches "t" must keep the offset in "t" from expiring, even though that topic is not in the metadata.
+    // A pattern that matches "t" must keep the offset in "t" from expiring, even though that topic
+    // is not in the metadata.
     let by_pattern = ConsumerHeartbeat {
         topics: Some([].into()),
         topics_regex: Some("t.*".into()),
@@ -94,8 +97,8 @@ fn offsets_do_not_expire_immediately_after_the_last_subscriber_leaves() {
     assert_eq!(world.wait_and_fetch_offset(EXPIRY_CHECK_INTERVAL), None);
 }
 
-/// The retention period of a group's offsets runs from the time when the group became empty, even after a coordinator failover. It does
-/// not run from the offset commit or from the failover.
+/// The retention period of a group's offsets runs from the time when the group became empty, even
+/// after a coordinator failover. It does not run from the offset commit or from the failover.
 #[test]
 fn the_time_at_which_a_group_became_empty_is_read_from_the_log() {
     let mut world = world_with_old_offset(vec![join_heartbeat("m")]);

@@ -1,4 +1,5 @@
-//! Tests what happens to a group's committed offsets when their topic is deleted, and later restored or purged.
+//! Tests what happens to a group's committed offsets when their topic is deleted, and later
+//! restored or purged.
 
 use ottla_metadata::TopicId;
 use ottla_metadata::record::Record as Metadata;
@@ -59,7 +60,8 @@ impl World {
         self.handle_event(Event::Metadata(vec![name]));
     }
 
-    /// Checks the offsets that a client sees at three points: now, after the in-flight records are committed, and after a failover.
+    /// Checks the offsets that a client sees at three points: now, after the in-flight records are
+    /// committed, and after a failover.
     #[track_caller]
     fn assert_visible_offsets(&mut self, expected: &[(&str, i64)]) {
         for step in 0..3 {
@@ -84,7 +86,8 @@ impl World {
     }
 }
 
-/// An acknowledged offset commit is not lost (invariant C2), even if the topic is deleted while the commit is still being written.
+/// An acknowledged offset commit is not lost (invariant C2), even if the topic is deleted while the
+/// commit is still being written.
 #[test]
 fn a_deleted_topics_offsets_are_hidden_until_it_is_restored() {
     let mut world = World::with_committed_offset();
@@ -138,7 +141,8 @@ fn purging_a_topic_deletes_its_offsets_and_the_emptied_group() {
     assert_eq!(world.shard.group_count(), 0);
 }
 
-/// Invariant C3: a transaction's outcome applies to its offsets even if their topic is deleted before the transaction ends.
+/// Invariant C3: a transaction's outcome applies to its offsets even if their topic is deleted
+/// before the transaction ends.
 #[test]
 fn a_transactional_offset_is_committed_or_aborted_even_if_its_topic_is_deleted() {
     for (is_commit, expected) in [(true, 9), (false, 7)] {

@@ -50,7 +50,8 @@ fn send_heartbeat_for_four_topics(world: &mut World, member: &str, epoch: i32) -
     send_and_commit(world, heartbeat).unwrap()
 }
 
-/// Regression: each join to a share group reassigned all topics among all members, which is slow in a large group.
+/// Regression: each join to a share group reassigned all topics among all members, which is slow in
+/// a large group.
 #[test]
 fn a_large_share_group_reassigns_a_few_topics_per_heartbeat() {
     let world = &mut World::new();
@@ -115,8 +116,9 @@ fn an_added_partition_gets_offset_0_unless_the_group_has_an_offset() {
     assert_eq!(world.fetch_committed_offset("g", false), Some(0));
 }
 
-/// Earlier releases limited a group's size by the node's setting alone, and ignored `segment.bytes` of `__consumer_offsets`. A cluster
-/// that has lowered `segment.bytes` may therefore already have large groups, and those groups must keep working.
+/// Earlier releases limited a group's size by the node's setting alone, and ignored `segment.bytes`
+/// of `__consumer_offsets`. A cluster that has lowered `segment.bytes` may therefore already have
+/// large groups, and those groups must keep working.
 #[test]
 fn a_group_is_accepted_if_its_record_fits_in_a_lowered_segment_size() {
     const MIB: u32 = 1 << 20;

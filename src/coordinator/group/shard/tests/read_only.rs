@@ -15,8 +15,8 @@ fn world_with_share_group() -> World {
     world
 }
 
-/// Invariant X7: when a cluster becomes a read-only standby, its groups must become empty. Otherwise the offsets that are mirrored from the
-/// other cluster could not be stored.
+/// Invariant X7: when a cluster becomes a read-only standby, its groups must become empty.
+/// Otherwise the offsets that are mirrored from the other cluster could not be stored.
 #[test]
 fn only_a_standby_removes_all_members() {
     for is_failover in [false, true] {

@@ -1,4 +1,5 @@
-//! Tests that a topic's restore from a backup includes the groups' positions: committed offsets, and the progress of share groups.
+//! Tests that a topic's restore from a backup includes the groups' positions: committed offsets,
+//! and the progress of share groups.
 
 use ottla_metadata::mirror::{MirroredTopic, NO_MIRROR, Phase, Promotion};
 use ottla_metadata::record::Record as Metadata;
@@ -21,7 +22,8 @@ fn first_partition() -> PartitionIndex {
     PartitionIndex::default()
 }
 
-/// Creates a fixture in which topic "t" is being restored from a backup, and the restore is in `phase`.
+/// Creates a fixture in which topic "t" is being restored from a backup, and the restore is in
+/// `phase`.
 fn world_with_restoring_topic(phase: Phase) -> World {
     let state = MirroredTopic {
         mirror: NO_MIRROR.to_owned(),
@@ -45,7 +47,8 @@ fn committed_position(offset: u32) -> Position {
     Position::Committed(offset.into(), "".into())
 }
 
-/// A share group's position in which offset 3 must still be delivered, and offsets 4 and 5 are finished.
+/// A share group's position in which offset 3 must still be delivered, and offsets 4 and 5 are
+/// finished.
 fn share_group_position() -> Position {
     let span = |end, fate| Span {
         end,
@@ -66,7 +69,8 @@ fn restore_request(position: Position) -> RestorePositions {
     }
 }
 
-/// Replays the log, and returns the position of group "g" in partition 0 of the topic with this `id` and the name "t".
+/// Replays the log, and returns the position of group "g" in partition 0 of the topic with this
+/// `id` and the name "t".
 fn read_group_position_from_log(world: &World, id: TopicId) -> Option<Position> {
     let bytes = crate::batch::encode(&world.log, WallMillis::ZERO).unwrap();
     let mut readers = Readers::of(id, "t");

@@ -1,4 +1,5 @@
-//! Tests share groups in a shard: membership across a failover, requests meant for other kinds of groups, and the record encoding.
+//! Tests share groups in a shard: membership across a failover, requests meant for other kinds of
+//! groups, and the record encoding.
 
 use std::fmt::Write as _;
 

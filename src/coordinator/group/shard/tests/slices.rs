@@ -12,7 +12,8 @@ use super::*;
 use crate::group::record::Fact;
 use crate::group::request::ConsumerHeartbeat;
 
-/// The number of offsets in the fixture's large group. The background scan needs several steps for that many offsets.
+/// The number of offsets in the fixture's large group. The background scan needs several steps for
+/// that many offsets.
 const LARGE_GROUP_OFFSET_COUNT: i32 = 700;
 
 fn bulk_commit_request(group: &str, count: i32) -> Request {
@@ -42,8 +43,9 @@ fn fetch_request_for(group: &str, of: Option<Vec<TopicPartition>>) -> Request {
 }
 
 impl World {
-    /// Creates a fixture in which groups "a" (many partitions) and "g" (one partition) have committed offset 7 in topic "t". If
-    /// `has_ids` is false, the offsets are stored without a topic id, as imported offsets may be.
+    /// Creates a fixture in which groups "a" (many partitions) and "g" (one partition) have
+    /// committed offset 7 in topic "t". If `has_ids` is false, the offsets are stored without a
+    /// topic id, as imported offsets may be.
     fn with_many_offsets(has_ids: bool) -> Self {
         let mut world = Self::new();
         if has_ids {
@@ -73,7 +75,8 @@ impl World {
         found.collect()
     }
 
-    /// Fetches all offsets of group "g". Asserts that a fetch that lists the partitions explicitly returns the same offsets.
+    /// Fetches all offsets of group "g". Asserts that a fetch that lists the partitions explicitly
+    /// returns the same offsets.
     fn fetch_visible_offsets(&mut self) -> Vec<(String, i64)> {
         let named = ["old", "t"].map(|topic| TopicPartition {
             topic: topic.into(),
@@ -87,7 +90,8 @@ impl World {
         all
     }
 
-    /// Counts the log's live offsets (those without a later tombstone), grouped by the topic name in the record's key.
+    /// Counts the log's live offsets (those without a later tombstone), grouped by the topic name
+    /// in the record's key.
     fn stored_offset_counts(&self) -> BTreeMap<String, usize> {
         let mut last = BTreeMap::new();
         for record in &self.log {
@@ -105,8 +109,9 @@ impl World {
     }
 }
 
-/// When a topic is deleted, the groups' committed offsets for it are rewritten under a hidden topic name, so that they can be restored.
-/// Regression: all were rewritten in one step, which blocked all other groups and needed ten times the memory of the offsets.
+/// When a topic is deleted, the groups' committed offsets for it are rewritten under a hidden topic
+/// name, so that they can be restored. Regression: all were rewritten in one step, which blocked
+/// all other groups and needed ten times the memory of the offsets.
 #[test]
 fn the_offsets_of_a_deleted_topic_are_moved_one_committed_batch_at_a_time() {
     let mut world = World::with_many_offsets(true);
@@ -193,8 +198,9 @@ fn apply_topic_or_offset_change(world: &mut World, step: TopicOrOffsetChange) {
     }
 }
 
-/// Invariant C2: fetches return the right offsets while a background pass moves a deleted or restored topic's offsets to new keys.
-/// After each step, the test either runs the pass to its end or goes straight to the next step. It tries every combination.
+/// Invariant C2: fetches return the right offsets while a background pass moves a deleted or
+/// restored topic's offsets to new keys. After each step, the test either runs the pass to its end
+/// or goes straight to the next step. It tries every combination.
 #[test]
 fn fetches_are_correct_while_a_deleted_topics_offsets_are_being_moved() {
     use TopicOrOffsetChange::{
@@ -241,8 +247,9 @@ fn fetches_are_correct_while_a_deleted_topics_offsets_are_being_moved() {
     }
 }
 
-/// Regression: an offset that is committed with its own retention time is stored without a topic id. After a failover, the new
-/// coordinator therefore attributed such an offset to an earlier, deleted topic of the same name.
+/// Regression: an offset that is committed with its own retention time is stored without a topic
+/// id. After a failover, the new coordinator therefore attributed such an offset to an earlier,
+/// deleted topic of the same name.
 #[test]
 fn an_offset_with_its_own_retention_stays_with_its_topic_after_a_failover() {
     use TopicOrOffsetChange::{Commit, Create, Delete, Purge, Restore};

@@ -65,8 +65,8 @@ impl World {
     }
 }
 
-/// Invariant C3: a transaction's offset takes effect only if the transaction commits. Among the offsets that take effect, the last
-/// record in the log wins.
+/// Invariant C3: a transaction's offset takes effect only if the transaction commits. Among the
+/// offsets that take effect, the last record in the log wins.
 #[test]
 fn c3_the_last_committed_offset_in_log_order_wins() {
     let pending =
@@ -95,7 +95,8 @@ fn c3_the_last_committed_offset_in_log_order_wins() {
     }
 }
 
-/// Invariant C4: a producer that the log refuses cannot commit offsets. The refusal does not affect other requests.
+/// Invariant C4: a producer that the log refuses cannot commit offsets. The refusal does not affect
+/// other requests.
 #[test]
 fn c4_a_rejected_append_fails_only_the_request_that_caused_it() {
     let mut world = World::new();

@@ -37,7 +37,8 @@ fn running(node: u8) -> ProbeResult {
     present(node, node, CLUSTER, None)
 }
 
-/// The names of the obstacles, if the nodes up to `voter_count` vote and the next one observes. `--lost` names the first neighbour.
+/// The names of the obstacles, if the nodes up to `voter_count` vote and the next one observes.
+/// `--lost` names the first neighbour.
 fn obstacles(voter_count: u8, is_intact: bool, found: Vec<ProbeResult>) -> String {
     let id = |node: u8| node_id(broker(node.into()));
     let entry = |node: u8| {
@@ -116,7 +117,8 @@ fn a_node_enters_only_a_generation_in_which_it_has_not_run() {
         (first, false, rival, Some(Refusal::OtherRecovery)),
         (second, true, first, Some(Refusal::OtherRecovery)),
         (None, false, None, Some(Refusal::NotRecovered)),
-        // A node of an imported or restored cluster was told that it had rejoined, although nobody had recovered that cluster.
+        // A node of an imported or restored cluster was told that it had rejoined, although nobody
+        // had recovered that cluster.
         (original, false, original, Some(Refusal::NotRecovered)),
     ] {
         let own = Own {

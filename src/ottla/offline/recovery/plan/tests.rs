@@ -176,7 +176,8 @@ fn t5_metadata_that_have_forgotten_the_store_hold_its_sweeps() {
 #[test]
 fn a_shared_name_goes_only_to_the_one_topic_without_displaced_logs() {
     let id = |topic: u8| TopicId::new(Uuid::from_bytes([topic; 16]));
-    // The node, the name, the topic and whether the log is displaced, and then the topics that keep their names.
+    // The node, the name, the topic and whether the log is displaced, and then the topics that keep
+    // their names.
     for (found, expected) in [
         (vec![(1, "u", 8, true)], vec![8]),
         (vec![(1, "u", 8, true), (1, "u", 9, false)], vec![9]),

@@ -1,4 +1,5 @@
-//! What a restore makes of its flags and of a backup of the topic `t`, whose two partitions have the offsets 10 to 20.
+//! What a restore makes of its flags and of a backup of the topic `t`, whose two partitions have
+//! the offsets 10 to 20.
 
 use ottla_remote::backup::LogBackup;
 

@@ -1,4 +1,5 @@
-//! Tests of invariant R14: when a leader agrees to hand its leadership over, and which writes it acknowledges until then.
+//! Tests of invariant R14: when a leader agrees to hand its leadership over, and which writes it
+//! acknowledges until then.
 
 use super::*;
 
@@ -25,8 +26,8 @@ fn proposed_isrs(world: &SimulatedReplica) -> Vec<Vec<i32>> {
 
 #[test]
 fn a_handover_waits_until_the_isr_has_all_acks_1_writes() {
-    // Each case gives `min.insync.replicas` and the followers in the ISR. In the second case the ISR is below its minimum size, so
-    // nothing can be committed. The handover must succeed anyway.
+    // Each case gives `min.insync.replicas` and the followers in the ISR. In the second case the
+    // ISR is below its minimum size, so nothing can be committed. The handover must succeed anyway.
     for (minimum, others) in [(1, &[2, 3][..]), (3, &[3])] {
         let mut world = leader_ahead_of_followers(minimum, others);
         world.lead(handover_request(2, others));
@@ -104,9 +105,10 @@ fn a_withdrawn_handover_delays_no_writes() {
     assert!(world.proposals.is_empty());
 }
 
-/// During a reassignment, one metadata change both adds the last new replica to the ISR and asks the leader to hand its leadership over.
-/// The leader first gets the controller's answer to its ISR proposal, which has the new partition epoch but no handover request. It
-/// must still act on the request when the metadata with that same epoch arrive.
+/// During a reassignment, one metadata change both adds the last new replica to the ISR and asks
+/// the leader to hand its leadership over. The leader first gets the controller's answer to its ISR
+/// proposal, which has the new partition epoch but no handover request. It must still act on the
+/// request when the metadata with that same epoch arrive.
 #[test]
 fn a_handover_request_applies_after_the_isr_answer_of_the_same_epoch() {
     let mut world = SimulatedReplica::new(settings(1, false));
@@ -163,8 +165,8 @@ fn a_handover_waits_for_the_flush_of_an_acks_1_write() {
     assert_eq!(proposed_isrs(&world), [[2]]);
 }
 
-/// A move that kept the leader refused the appended writes, so their retries stored them twice. In an epoch that the leader has missed,
-/// another broker may have led.
+/// A move that kept the leader refused the appended writes, so their retries stored them twice. In
+/// an epoch that the leader has missed, another broker may have led.
 #[test]
 fn a_write_outlives_the_end_of_a_move_unless_an_epoch_was_missed() {
     let refused = RequestOutcome::Refused(Refusal::NotLeader);
