@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn without_groups_there_is_no_limit() {
         assert_eq!(limit_with_files("", &[], &[]), None);
-        assert_eq!(limit(&|_| None), None);
+        assert_eq!(cgroup_limit(&|_| None), None);
         assert!((1 << 20..1 << 50).contains(&usable_bytes()));
     }
 }

@@ -299,13 +299,13 @@ fn facts(
         local_start: led.log.log_start(),
         high_watermark: led.high_watermark(),
         epoch_start: led.state.epoch_start,
-        remote_log: None,
+        remote_offsets: None,
         last_lost: None,
         may_have_more,
     };
     if let Some(remote_log) = remote_log {
         let last_lost = agent.unreadable.of(key).into_values().max();
-        log.remote_log = Some(offset(remote_log.start)?..offset(remote_log.end)?);
+        log.remote_offsets = Some(offset(remote_log.start)?..offset(remote_log.end)?);
         log.last_lost = last_lost.map(offset).transpose()?;
     }
     Ok(log)

@@ -247,7 +247,7 @@ impl Shared {
             }
             sleep(REFRESH_EVERY).await;
         }
-        bail!("topic {} could not be created: {last:?}", topic.0)
+        bail!("topic {} could not be created: {last:?}", topic.name)
     }
 
     /// Waits until every partition has a leader and all replicas in sync, and returns how long that

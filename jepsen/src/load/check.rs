@@ -42,7 +42,7 @@ pub(super) async fn all(shared: &Rc<Shared>, deadline: Instant) -> Value {
                 break;
             }
             Err(MemberError::Away | MemberError::Again | MemberError::Unknown) => {
-                sleep(PAUSE).await
+                sleep(PAUSE).await;
             }
         }
     }

@@ -132,7 +132,7 @@ impl History {
         if is_damaged {
             return Ok(());
         }
-        self.check_prefix((node, key), "loss", log, self.end)?;
+        self.check_prefix(node, key, "loss", log, self.end)?;
         self.check_acked(node, key, log)
     }
 

@@ -332,7 +332,7 @@ async fn a_snapshot_that_contradicts_committed_entries_is_refused_as_diverged() 
         assert_eq!(
             send_call(&raft, other).await,
             REFUSED_FOR_DIVERGED_LOG,
-            "{last:?}"
+            "term {term}, index {index}"
         );
         assert!(raft.is_forked());
     }

@@ -412,7 +412,7 @@ impl<Q, P> Driver<Q, P> {
     fn cause_of_command(&self, command: &Command) -> ChangeCause {
         match command {
             Command::ChangeBroker(ChangeBroker { broker, epoch, to }) => match to {
-                BrokerState::Fenced if self.watch.sessions.is_gone(*broker, *epoch) => {
+                BrokerState::Fenced if self.failure_detector.sessions.is_gone(*broker, *epoch) => {
                     ChangeCause::Probe
                 }
                 BrokerState::Fenced => ChangeCause::Session,

@@ -11,7 +11,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ottla_quorum::{
-    AddressRoster, AdmissionStatus, BrokerDoor, Carriers, JoinClient, MemberHandles, NodeRegistry,
+    AddressRoster, AdmissionStatus, BrokerDoor, JoinClient, MemberHandles, NodeRegistry,
     QuorumConfig, QuorumHandle, QuorumMember, carriers_with_roster, start_with_join_support,
 };
 use ottla_raft::members::Leaving;

@@ -179,7 +179,7 @@ impl Resolver<'_> {
         }
         match self.resolve(place, 6, &mut field.type_name, DeclarationKind::TYPES)? {
             Some(DeclarationKind::Enum | DeclarationKind::EnumWithAliases) => {
-                field.set_kind(Type::Enum)
+                field.set_kind(Type::Enum);
             }
             Some(DeclarationKind::MapEntry) if field.kind() == Type::Group => {
                 return Err(place.fault(&[], "a group cannot be a map entry".to_owned()));

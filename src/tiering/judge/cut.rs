@@ -22,7 +22,7 @@ pub(crate) struct Log {
     /// below it.
     pub(crate) epoch_start: Offset,
     /// The offsets of the recorded remote log.
-    pub(crate) remote_log: Option<Range<Offset>>,
+    pub(crate) remote_offsets: Option<Range<Offset>>,
     /// The highest offset in an object of the remote log that is known to be lost.
     pub(crate) last_lost: Option<Offset>,
     /// Whether the store may have a longer remote log, which the metadata have forgotten in a
@@ -35,7 +35,7 @@ impl Log {
     /// log.
     pub(crate) fn judge(&self) -> Result<Range<Offset>, Objection> {
         let start = self
-            .remote_log
+            .remote_offsets
             .as_ref()
             .map_or(self.local_start, |it| it.end);
         let knows_committed = self.high_watermark >= self.epoch_start;
@@ -43,7 +43,7 @@ impl Log {
         if self.may_have_more || !knows_committed || !continues_remote_log {
             return Err(Objection::Unsettled);
         }
-        if let Some(remote_log) = &self.remote_log
+        if let Some(remote_log) = &self.remote_offsets
             && self.last_lost >= Some(remote_log.start)
         {
             return Err(Objection::Lost);
@@ -72,7 +72,7 @@ mod tests {
             local_start: 10.into(),
             high_watermark: 20.into(),
             epoch_start: 20.into(),
-            remote_log: None,
+            remote_offsets: None,
             last_lost: None,
             may_have_more: false,
         }
@@ -91,7 +91,7 @@ mod tests {
             (Some(5..15), Some(5_u32), Err(Objection::Lost)),
         ] {
             let log = Log {
-                remote_log: remote_log.map(offsets),
+                remote_offsets: remote_log.map(offsets),
                 last_lost: last_lost.map(Offset::from),
                 ..log()
             };

@@ -38,7 +38,7 @@ impl<'a, E: IndexEntry> IndexBytes<'a, E> {
         let base = self.base;
         let size = self.bytes.len();
         let entry_size = E::SIZE;
-        if size % entry_size != 0 {
+        if !size.is_multiple_of(entry_size) {
             return Err(IndexError::Size {
                 base,
                 size,
