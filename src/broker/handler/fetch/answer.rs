@@ -26,6 +26,10 @@ use crate::fetch_session::{Offsets, PartitionKey, TopicKey};
 use crate::partitions;
 use crate::reply::{FileSlice, Reply};
 
+/// The first version that can give a new leader's address (KIP-951). As in Kafka, older versions do
+/// not name the leader either, because the client may not know how to reach it.
+const FIRST_VERSION_WITH_NODE_ENDPOINTS: i16 = 16;
+
 pub(super) fn refuse(cx: &Context, error_code: ErrorCode) -> Reply {
     let response = FetchResponse {
         error_code,
@@ -147,6 +151,7 @@ impl<'a> ResponseParts<'a> {
         }
         if let Some(id) = target.topic
             && is_leader_change_error(data.error_code)
+            && cx.version >= FIRST_VERSION_WITH_NODE_ENDPOINTS
         {
             data.current_leader = hint_at_leader(cx, id, key.partition, &mut self.leaders);
         }

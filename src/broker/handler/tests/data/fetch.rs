@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use ottla_controller::command::{DeleteTopics, TopicRef};
+use ottla_controller::command::{Assignment, CreateTopics, DeleteTopics, TopicRef};
 use ottla_wire::messages::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, PartitionData,
 };
@@ -91,6 +91,39 @@ fn every_fetch_version_returns_the_produced_batch() {
             );
             assert_eq!((data.high_watermark, data.last_stable_offset), (3, 3));
             assert_eq!(data.aborted_transactions, None);
+        }
+    });
+}
+
+/// Regression: older versions named the leader without its address, and kafka-python's `poll` failed
+/// if that broker had been down when the client last fetched the metadata.
+#[test]
+fn a_fetch_names_another_leader_only_together_with_its_address() {
+    with_test_node(&[], |world| async move {
+        let controller = &world.broker.admin.controller;
+        testing::join(controller, testing::registration(2)).await;
+        let mut command = CreateTopics::with_defaults("t");
+        command.topics[0].assignments = vec![Assignment {
+            partition: 0,
+            brokers: vec![2],
+        }];
+        let created = controller.create_topics(command).await;
+        created.unwrap()[0].as_ref().unwrap();
+        let client = world.client();
+        let ask = request(&world, vec![partition_at_offset(0, 0)]);
+        for version in 12..=18 {
+            let bytes = client.call(&ask, version).await;
+            let response = decode_response::<FetchRequest<'_>>(&bytes, version);
+            let data = &response.responses[0].partitions[0];
+            assert_eq!(data.error_code, ErrorCode::NotLeaderOrFollower);
+            let leader = data.current_leader.leader_id;
+            let address = response.node_endpoints.first().map(|it| it.node_id);
+            let expected = if version < 16 {
+                (-1, None)
+            } else {
+                (2, Some(2))
+            };
+            assert_eq!((leader, address), expected, "version {version}");
         }
     });
 }
