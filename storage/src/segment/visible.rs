@@ -132,9 +132,7 @@ impl<'a> VisibleSegment<'a> {
     /// Finds the batch that ends at the byte `position`, and returns its last offset plus one.
     /// `position` must be a batch boundary. For position 0, returns the segment's base offset.
     pub(crate) fn end_offset_at_position(&self, position: u64) -> Result<Offset, ScanError> {
-        let floor = position
-            .checked_sub(1)
-            .and_then(|before| self.indexed_position_at_or_before(before));
+        let floor = self.boundary_before_position(position).position();
         let end_from = |from| {
             let mut end = self.base();
             let mut scan = HeaderScan::new(self.file()?, from, position);
@@ -143,10 +141,10 @@ impl<'a> VisibleSegment<'a> {
             }
             Ok(end)
         };
-        match (end_from(floor.unwrap_or(0)), floor) {
+        match end_from(floor) {
             // The index pointed at no valid batch, so scan from the start of the segment.
-            (Err(ScanError::Corrupt { .. }), Some(_)) => end_from(0),
-            (result, _) => result,
+            Err(ScanError::Corrupt { .. }) if floor > 0 => end_from(0),
+            result => result,
         }
     }
 
