@@ -22,12 +22,16 @@ pub(super) const LOGGERS: &[&str] = &[
     "ottla::coordinator",
     "ottla::fetcher",
     "ottla::http",
+    "ottla::mirror",
     "ottla::monitor",
     "ottla::net",
     "ottla::node",
     "ottla::quorum",
+    "ottla::remote",
     "ottla::replica",
+    "ottla::security",
     "ottla::telemetry",
+    "ottla::tiering",
     "ottla_raft",
     "ottla_storage",
     ROOT,
@@ -216,6 +220,16 @@ mod tests {
             with_module_paths("info,ottla.net=debug"),
             "info,ottla::net=debug"
         );
+    }
+
+    /// `ottla node log-level ottla.mirror=debug` answered that the logger does not exist, although
+    /// the log had its lines.
+    #[test]
+    fn mirrors_tiered_storage_and_security_have_loggers() {
+        let listed: Vec<_> = all().into_iter().map(|(name, _)| name).collect();
+        for part in ["mirror", "remote", "security", "tiering"] {
+            assert!(listed.contains(&format!("ottla.{part}")), "{part}");
+        }
     }
 
     #[test]
