@@ -19,7 +19,7 @@ from pathlib import Path
 from lab import ROOT
 from lab.binaries import binary, environment
 from lab.names import Site, isolated_site
-from lab.proof import output, run, say, wait_for
+from lab.proof import output, run, say
 
 HOSTS = ("h1", "h2", "h3", "h4")
 USER_ID = 64123
@@ -40,9 +40,12 @@ exec setpriv --reuid="$user" --regid="$user" --clear-groups --no-new-privs "$@"
 LAUNCH = """sudo -u {user} "$@" </dev/null >>"$MACHINE/log" 2>&1 &
 echo $! >"$MACHINE/pid"
 """
+#: Waits for all threads of a process. One that is in a sync keeps the ports open after the main thread has gone.
+ENDED = """while grep -qs '^State:.[^ZX]' /proc/"$1"/task/*/status; do sleep 0.1; done
+"""
 SYSTEMCTL = """if [ "$1" != enable ]; then
     pid=$(cat "$MACHINE/pid"); kill "$pid"
-    while [ -e "/proc/$pid/exe" ]; do sleep 0.1; done
+    ended "$pid"
     rm "$MACHINE/pid"
 fi
 [ "$1" != stop ] || exit 0
@@ -76,7 +79,7 @@ class Machines:
         unit = configparser.ConfigParser(interpolation=None)
         unit.read(ROOT / "docs/deploy/ottla.service")
         user = unit["Service"]["User"]
-        scripts = {"ssh": SSH, "scp": SCP, "sudo": SUDO, "launch": LAUNCH.format(user=user),
+        scripts = {"ssh": SSH, "scp": SCP, "sudo": SUDO, "ended": ENDED, "launch": LAUNCH.format(user=user),
                    "systemctl": SYSTEMCTL.format(command=unit["Service"]["ExecStart"])}
         for name, text in scripts.items():
             (self.work / "bin" / name).write_text(f"#!/bin/sh -e\n{text}")
@@ -109,7 +112,7 @@ class Machines:
         with suppress(FileNotFoundError, ProcessLookupError):
             pid = int((self.work / host / "pid").read_text())
             os.kill(pid, signal.SIGKILL)
-            wait_for(f"the end of {host}", lambda: not Path(f"/proc/{pid}/exe").exists())
+            run(self.work / "bin/ended", pid)
 
     def shell(self, script: str) -> str:
         """Runs commands on the operator's machine, and returns all that they print."""
