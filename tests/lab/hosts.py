@@ -112,7 +112,7 @@ class Machines:
         with suppress(FileNotFoundError, ProcessLookupError):
             pid = int((self.work / host / "pid").read_text())
             os.kill(pid, signal.SIGKILL)
-            run(self.work / "bin/ended", pid)
+            run(self.work / "bin/ended", pid, timeout=30)
 
     def shell(self, script: str) -> str:
         """Runs commands on the operator's machine, and returns all that they print."""
