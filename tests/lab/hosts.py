@@ -19,7 +19,7 @@ from pathlib import Path
 from lab import ROOT
 from lab.binaries import binary, environment
 from lab.names import Site, isolated_site
-from lab.proof import output, run, say
+from lab.proof import PATIENCE, output, run, say
 
 HOSTS = ("h1", "h2", "h3", "h4")
 USER_ID = 64123
@@ -112,7 +112,7 @@ class Machines:
         with suppress(FileNotFoundError, ProcessLookupError):
             pid = int((self.work / host / "pid").read_text())
             os.kill(pid, signal.SIGKILL)
-            run(self.work / "bin/ended", pid, timeout=30)
+            run(self.work / "bin/ended", pid, timeout=PATIENCE)
 
     def shell(self, script: str) -> str:
         """Runs commands on the operator's machine, and returns all that they print."""
