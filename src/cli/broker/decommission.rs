@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use ottla_client::Client;
 use tokio::time::sleep;
 
@@ -104,9 +104,15 @@ pub(super) async fn run(options: Options) -> Result<()> {
         "the replicas of broker {id} are moving to other brokers: {summary}"
     ));
     if options.wait {
-        wait(&mut client, id).await?;
+        let end = wait(&mut client, id).await;
         if is_throttled {
             unthrottle(&mut client, finished).await?;
+        }
+        if end == End::Cancelled {
+            bail!(
+                "the decommission of broker {id} was cancelled, so it stays in the cluster; \
+                 `ottla reassign status` shows the moves that continue"
+            );
         }
         say(&format!(
             "broker {id} has left the cluster, and its node exits: its data is no longer needed"
@@ -124,13 +130,21 @@ async fn is_registered(client: &mut Client, id: i32) -> Result<bool> {
     Ok(cluster.brokers.iter().any(|broker| broker.id == id))
 }
 
-/// Waits until the broker is no longer registered. Retries if the cluster does not respond.
-async fn wait(client: &mut Client, id: i32) -> Result<()> {
+/// How a decommission has ended.
+#[derive(PartialEq)]
+enum End {
+    Left,
+    Cancelled,
+}
+
+/// Waits for the end of the decommission. After an error, it prints that error and tries again.
+async fn wait(client: &mut Client, id: i32) -> End {
     let mut last = String::new();
+    let mut has_begun = false;
     loop {
-        let line = match is_registered(client, id).await {
-            Ok(false) => return Ok(()),
-            Ok(true) => progress(client).await,
+        let line = match end(client, id, &mut has_begun).await {
+            Ok(Some(end)) => return end,
+            Ok(None) => progress(client).await,
             Err(error) => Err(error),
         };
         let line = line.unwrap_or_else(|error| format!("{error:#}"));
@@ -140,4 +154,20 @@ async fn wait(client: &mut Client, id: i32) -> Result<()> {
         }
         sleep(PAUSE).await;
     }
+}
+
+/// The broker that answers may not know of the decommission yet, so it counts as cancelled only
+/// after an answer has shown it. `has_begun` remembers that.
+async fn end(client: &mut Client, id: i32, has_begun: &mut bool) -> Result<Option<End>> {
+    let cluster = client.cluster().await?;
+    if cluster.brokers.iter().all(|broker| broker.id != id) {
+        return Ok(Some(End::Left));
+    }
+    let restrictions = assignments::of_all(client, &cluster).await?;
+    match restrictions.get(&id).map(String::as_str) {
+        Some("none") => *has_begun = true,
+        None | Some("all" | "replicas") if *has_begun => return Ok(Some(End::Cancelled)),
+        _ => {}
+    }
+    Ok(None)
 }

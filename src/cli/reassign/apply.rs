@@ -210,7 +210,8 @@ impl Moving {
     }
 }
 
-/// Waits until none of these partitions is moving. Retries if the cluster does not respond.
+/// Waits until none of these partitions is moving. After an error, it prints that error and tries
+/// again.
 async fn wait(client: &mut Client, targets: &[Target], names: &BTreeSet<Name>) -> Outcomes {
     let mut last = String::new();
     loop {

@@ -1,8 +1,10 @@
 //! A node that leaves the cluster for good, and one that only gives its leaderships away.
 
+use std::io::{BufRead as _, BufReader};
+
 use serde_json::Value;
 
-use crate::lab::run::run_against;
+use crate::lab::run::{finish, run_against};
 use crate::lab::{Lab, assert_says, at, until};
 
 #[test]
@@ -63,6 +65,28 @@ fn a_decommission_removes_its_own_throttle_and_no_other() {
     lab.start_all();
     lab.until_live(&[1, 2, 3]);
     assert_eq!(lab.run("reassign status", ""), "nothing moves\n");
+}
+
+#[test]
+fn a_recommission_ends_the_command_that_waits_for_the_decommission() {
+    let lab = Lab::start_three();
+    lab.until_live(&[1, 2, 3]);
+    lab.run("topic create t -p 3 -r 1", "");
+    let line = "x".repeat(1000) + "\n";
+    for partition in 0..3 {
+        lab.run(&format!("produce t -p {partition}"), &line.repeat(3000));
+    }
+    let mut waiting = lab.background("broker decommission 3 --yes --wait --throttle 1KiB");
+    let mut messages = BufReader::new(waiting.stderr.as_mut().unwrap()).lines();
+    assert!(messages.any(|line| line.unwrap().contains("partitions move")));
+    lab.run("broker recommission 3", "");
+    until("the command has ended", || {
+        waiting.try_wait().unwrap().is_some()
+    });
+    let done = finish(waiting, b"");
+    let error = done.stderr();
+    assert_eq!(done.code(), 1, "{error}");
+    assert!(error.contains("broker 3 was cancelled"), "{error}");
 }
 
 #[test]
