@@ -38,7 +38,7 @@ pub(super) enum Command {
     /// List the mirrors
     #[command(visible_alias = "ls")]
     List(list::Options),
-    /// Show the lag of mirrors and anything that has stopped (exit code 1 if there is a problem)
+    /// Show the lag of mirrors and anything that has stopped (exit code 1 if a mirror has a fault)
     #[command(alias = "describe")]
     Status(status::Options),
     /// Change the options or the credentials of a mirror, or turn it into a standby

@@ -36,8 +36,8 @@ pub(crate) struct Options {
     /// Leave out users and other secrets, so that backup.passphrase is not needed
     #[arg(long)]
     without_secrets: bool,
-    /// Set retention.ms=-1 on all topics, so that the records of an old backup do not expire at the
-    /// start; implies --pause-mirrors
+    /// Set retention.ms=-1 on all but the internal topics, so that the records of an old backup do
+    /// not expire at the start; implies --pause-mirrors
     #[arg(long)]
     keep_records: bool,
     /// Start with the mirrors paused, so that they do not delete what their sources have deleted

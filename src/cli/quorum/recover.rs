@@ -41,8 +41,8 @@ pub(crate) struct Options {
     /// Adopt all logs that the metadata does not know
     #[arg(long, conflicts_with = "adopt")]
     adopt_all: bool,
-    /// Turn off retention and compaction for all topics, because the recovered settings may be
-    /// outdated, and pause the mirrors
+    /// Turn off retention and compaction for all but the internal topics and the schema registry's,
+    /// because the recovered settings may be outdated, and pause the mirrors
     #[arg(long, conflicts_with = "rejoin")]
     keep_records: bool,
     /// Print a table or JSON
