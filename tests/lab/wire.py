@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 
 from lab.batch import batch
-from lab.proof import PATIENCE
+from lab.proof import PATIENCE, check
 
 NONE, NOT_LEADER, TIMED_OUT, NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND = 0, 6, 7, 19, 20
 NAMES = {0: "success", 1: "OFFSET_OUT_OF_RANGE", 3: "UNKNOWN_TOPIC_OR_PARTITION", 5: "LEADER_NOT_AVAILABLE",
@@ -351,12 +351,15 @@ def describe(binary, bootstrap, topic):
     return {one["partition"]: one for one in topics[0]["partitions"]}
 
 
-def dump(binary, data, partition, *words):
-    """The lines of `ottla log dump --output json` of a partition's segments."""
+def dump(binary, data, partition, *words, may_be_torn=False):
+    """The lines of `ottla log dump --output json` of a partition's segments. With `may_be_torn`, the last batch may be incomplete."""
     lines = []
-    for segment in sorted((Path(data) / partition).glob("*.log")):
-        done = subprocess.run([binary, "log", "dump", str(segment), "--output", "json", *words], check=True, text=True,
-                              stdout=subprocess.PIPE, timeout=PATIENCE)
+    segments = sorted((Path(data) / partition).glob("*.log"))
+    for segment in segments:
+        done = subprocess.run([binary, "log", "dump", str(segment), "--output", "json", *words], text=True, capture_output=True,
+                              timeout=PATIENCE)
+        is_torn = segment == segments[-1] and " is truncated: " in done.stderr
+        check(done.returncode == 0 or (may_be_torn and is_torn), f"cannot dump {segment}: {done.stderr}")
         lines += [json.loads(line) for line in done.stdout.splitlines()]
     return lines
 
