@@ -43,6 +43,9 @@ ASSIGNORS = {
 #: assignment, and its leader believes the last claim that it reads, though another member has the partition (3.0.12).
 CLAIMANTS = {"kafka-python"}
 
+#: Whose members drop an assignment that arrives between two polls, join again, and keep their positions from before it (3.0.12).
+POSITION_KEEPERS = {"kafka-python"}
+
 #: Whose members never hear of their commits.
 UNTOLD = {"sarama", "sarama-2.1"}
 
@@ -59,7 +62,7 @@ class Member:
         self.ended = None
 
     def history(self):
-        return History(self.name, self.events, self.ended, self.client.name in CLAIMANTS)
+        return History(self.name, self.events, self.ended, self.client.name in CLAIMANTS, self.client.name in POSITION_KEEPERS)
 
     def join(self, bootstrap, group, topic, protocol, assignor, **more):
         """With `session=None` the member keeps its library's default timeouts, except in the Rust driver."""

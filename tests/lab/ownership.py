@@ -6,7 +6,7 @@
   So is one whose partition a client claims that had lost it before, where that is known of the client.
 - A committed offset never goes back, and is never below what the coordinator has acknowledged before.
 - Whoever gets a partition begins where the last acknowledged commit is, or behind it. What somebody was told before is
-  acknowledged too: not every client says so.
+  acknowledged too: not every client says so. A client that is known to keep its position over a generation that it missed is excused.
 """
 
 from dataclasses import dataclass, field
@@ -20,6 +20,8 @@ class History:
     ended: int = None
     #: Whether it goes on claiming what it has lost (members.CLAIMANTS), so that its leader may take that away from somebody.
     claims_lost: bool = False
+    #: Whether it continues at its own position after it has missed a generation (members.POSITION_KEEPERS).
+    keeps_positions: bool = False
 
 
 @dataclass
@@ -32,6 +34,8 @@ class Interval:
     last_generation: int
     #: Whether the member may have got it by claiming what it had lost.
     is_claimed: bool = False
+    #: Whether the member may have begun at its own earlier position, without asking for the committed offset.
+    is_resumed: bool = False
     end: int = None
     how: str = "still owned"
     offsets: list = field(default_factory=list)
@@ -51,6 +55,8 @@ def violations(histories, produced, observed, protocol):
 def intervals_of(history):
     """A claim of what is owned already only says the generation anew. So does what is given back: it was owned until then."""
     open_, closed, claimed = {}, [], set()
+    #: For each partition that was revoked since the last assignment, the generation in which that happened.
+    revoked_in = {}
     for event in history.events:
         kind, at = event["e"], event["at"]
         if kind == "assigned":
@@ -58,13 +64,16 @@ def intervals_of(history):
                 interval.last_generation = event.get("gen")
             for partition in set(event["p"]) - set(open_):
                 open_[partition] = Interval(history.name, partition, at, event.get("gen"), event.get("gen"), partition in claimed)
-            claimed = set()
+                open_[partition].is_resumed = partition in revoked_in and event["gen"] > revoked_in[partition] + 1
+            claimed, revoked_in = set(), {}
         elif kind in ("revoked", "lost"):
             for partition in set(event["p"]) & set(open_):
                 interval = open_.pop(partition)
                 if kind == "revoked" and None not in (interval.last_generation, event.get("gen")):
                     interval.last_generation = max(interval.last_generation, event["gen"])
                 closed.append(end(interval, at, kind))
+            if kind == "revoked" and history.keeps_positions:
+                revoked_in |= dict.fromkeys(event["p"], event["gen"])
             if kind == "lost" and history.claims_lost:
                 claimed |= set(event["p"])
         elif kind == "record" and event["p"] in open_:
@@ -142,7 +151,7 @@ def rewound(histories, observed, intervals):
     for interval in intervals:
         due = max((offset for at, partition, offset in acknowledged
                    if partition == interval.partition and at < interval.begin), default=0)
-        if interval.offsets and interval.offsets[0] < due:
+        if interval.offsets and interval.offsets[0] < due and not interval.is_resumed:
             yield (f"{interval.owner} began partition {interval.partition} at {interval.offsets[0]}, though {due} was "
                    "acknowledged as committed before")
 

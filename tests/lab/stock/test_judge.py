@@ -124,6 +124,19 @@ class Rules(ValidRun):
         self.group.members[0].events.pop()
         self.assert_broken("ownership")
 
+    def test_only_a_member_that_keeps_positions_may_reread_after_a_missed_generation(self) -> None:
+        reader = self.group.members[0]
+        _, record = reader.events
+        back = {"at": 5, "e": "assigned", "p": [0], "gen": 3}
+        reader.events = [{"at": 1, "e": "assigned", "p": [0], "gen": 1}, {"at": 2, "e": "revoked", "p": [0], "gen": 1},
+                         back, {**record, "at": 6}]
+        self.group.observed = [(3, 4, {0: 1})]
+        self.assert_broken("ownership")
+        reader.keeps_positions = True
+        self.assert_no_problem()
+        back["gen"] = 2
+        self.assert_broken("ownership")
+
     def test_a_member_keeps_running(self) -> None:
         self.group.failures.append("reader stopped by itself")
         self.assert_broken("member-failed")
