@@ -29,6 +29,7 @@ mod faulty;
 mod history;
 mod network;
 mod operated;
+mod replaced_disk;
 mod timing;
 mod world;
 
@@ -41,15 +42,6 @@ use crate::history::EventCounts;
 use crate::operated::{ClusterWithOperator, EVENT_NAMES};
 use crate::world::SimulatedCluster;
 
-/// Seeds in which the cluster starts with node 1 alone and then grows, and in which the log is too
-/// long for one append request.
-///
-/// If the disk of node 1 is wiped, the node first receives only the oldest entries, which list node
-/// 1 as the sole voter. The node must not elect itself at that point. The mutation test
-/// `a-voter-is-a-node-with-its-directory` introduces exactly this bug.
-const LONG_LOG_REGRESSION_SEEDS: [u64; 23] = [
-    10, 18, 22, 23, 27, 30, 42, 44, 47, 48, 52, 56, 60, 72, 75, 77, 79, 80, 83, 86, 88, 95, 99,
-];
 /// Extra seeds, which a test runs until every kind of event has happened. A fixed number of seeds
 /// would sometimes miss a rare event.
 const EXTRA_COVERAGE_SEEDS: Range<u64> = 100..300;
@@ -140,11 +132,7 @@ fn run_seeds<T: Send + 'static>(count: u64, run: fn(u64) -> T) -> Vec<T> {
 }
 
 /// Runs the seeds on all processors, and returns their results in no particular order.
-fn run_seeds_in_parallel<T: Send + 'static>(
-    seeds: impl Iterator<Item = u64>,
-    run: fn(u64) -> T,
-) -> Vec<T> {
-    let seeds: Vec<u64> = seeds.collect();
+fn run_seeds_in_parallel<T: Send + 'static>(seeds: Range<u64>, run: fn(u64) -> T) -> Vec<T> {
     let workers = std::thread::available_parallelism().map_or(1, usize::from);
     let run = move |seed| {
         let result = std::panic::catch_unwind(|| run(seed));
@@ -152,7 +140,7 @@ fn run_seeds_in_parallel<T: Send + 'static>(
     };
     let workers: Vec<_> = (0..workers)
         .map(|worker| {
-            let seeds = seeds.clone().into_iter().skip(worker).step_by(workers);
+            let seeds = seeds.clone().skip(worker).step_by(workers);
             std::thread::spawn(move || seeds.map(run).collect::<Result<Vec<_>, _>>())
         })
         .collect();
@@ -177,7 +165,7 @@ fn assert_all_events_occurred(seeds: usize, counts: &[(&str, u64)]) {
 ///
 /// If `OTTLA_SEED` or `OTTLA_SEEDS` is set, only the selected seeds run.
 fn run_seeds_until_each_event_kind_occurs<T: Send + 'static>(
-    seeds: impl Iterator<Item = u64>,
+    seeds: Range<u64>,
     run: fn(u64) -> T,
     sum: fn(&[T]) -> Vec<(&'static str, u64)>,
 ) {
@@ -197,17 +185,13 @@ fn run_seeds_until_each_event_kind_occurs<T: Send + 'static>(
 
 #[test]
 fn acknowledged_commands_survive_random_faults() {
-    run_seeds_until_each_event_kind_occurs(
-        (0..6).chain(LONG_LOG_REGRESSION_SEEDS),
-        simulate_random_faults,
-        |all| {
-            let mut sum = EventCounts::default();
-            for counts in all {
-                sum.add(counts);
-            }
-            sum.name_and_count_pairs().into()
-        },
-    );
+    run_seeds_until_each_event_kind_occurs(0..30, simulate_random_faults, |all| {
+        let mut sum = EventCounts::default();
+        for counts in all {
+            sum.add(counts);
+        }
+        sum.name_and_count_pairs().into()
+    });
 }
 
 #[test]

@@ -22,6 +22,9 @@ pub(crate) const NODE_IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// One-way network latencies in milliseconds. Each simulation run picks a random element.
 const ONE_WAY_LATENCIES_MS: [u64; 8] = [0, 0, 0, 0, 5, 27, 100, 200];
 
+/// So many entries between snapshots that a simulation never purges its log.
+pub(crate) const RARE_SNAPSHOTS: u64 = 10_000;
+
 /// A simulated disk, and the directory id that identifies its node as a voter.
 #[derive(Clone)]
 pub(crate) struct Disk {
@@ -52,9 +55,8 @@ pub(crate) struct SimulatedCluster {
     stale_processes: RefCell<Vec<RunningNode>>,
     incarnations: Cell<u64>,
     rng: RefCell<Rng>,
-    /// The number of entries between snapshots. Some runs use a value so large that the log is
-    /// never purged.
-    snapshot_every: u64,
+    /// The number of entries between snapshots, for the nodes that start from now on.
+    pub(crate) snapshot_every: Cell<u64>,
     /// The nodes that a background task is restarting. Random crashes and disk replacements skip
     /// these nodes.
     bouncing: RefCell<BTreeSet<NodeId>>,
@@ -82,7 +84,7 @@ impl SimulatedCluster {
             tasks: RefCell::default(),
             stale_processes: RefCell::default(),
             incarnations: Cell::new(0),
-            snapshot_every: if rng.chance(50) { 50 } else { 10_000 },
+            snapshot_every: Cell::new(if rng.chance(50) { 50 } else { RARE_SNAPSHOTS }),
             rng: RefCell::new(rng),
             bouncing: RefCell::default(),
             is_over: Cell::new(false),
@@ -121,30 +123,42 @@ impl SimulatedCluster {
             counts.far_apart += u64::from(distance > 20);
             counts.grown += u64::from(grows);
         });
-        let first = if grows { &NODE_IDS[..1] } else { &NODE_IDS[..] };
-        for node in first {
+        if grows {
+            let commands = self.with_rng(|rng| rng.below(2000));
+            self.grow_from_first_node(commands).await;
+        } else {
+            self.initialize(&NODE_IDS).await;
+        }
+    }
+
+    /// Starts `voters` as a new cluster, and returns the first of them.
+    async fn initialize(self: &Rc<Self>, voters: &[NodeId]) -> Raft {
+        for node in voters {
             self.start_node(*node).await;
         }
-        let members = first.iter().map(|node| (*node, self.member(*node)));
-        let begun = self.node(NODE_IDS[0]).expect("it was started").raft;
-        begun
+        let members = voters.iter().map(|node| (*node, self.member(*node)));
+        let first = self.node(voters[0]).expect("it was started").raft;
+        first
             .initialize(members.collect())
             .await
             .expect("it is empty");
-        if grows {
-            let mut leadership = begun.leadership();
-            let leads = leadership.wait_for(|now| now.leader.is_some());
-            leads.await.expect("it runs");
-            // Commit commands while the first node is alone, so that the other nodes have to catch
-            // up when they join.
-            for number in 0..self.with_rng(|rng| rng.below(2000)) {
-                let command = format!("alone:{number}").into_bytes();
-                let applied = begun.propose(command.clone()).await.expect("it is alone");
-                self.history.on_acknowledged(applied.index, command);
-            }
-            for node in &NODE_IDS[1..] {
-                self.start_node(*node).await;
-            }
+        first
+    }
+
+    /// Commits commands while the first node is alone, and then starts the other nodes, which have
+    /// to catch up when they join.
+    pub(crate) async fn grow_from_first_node(self: &Rc<Self>, commands: u64) {
+        let first = self.initialize(&NODE_IDS[..1]).await;
+        let mut leadership = first.leadership();
+        let leads = leadership.wait_for(|now| now.leader.is_some());
+        leads.await.expect("it runs");
+        for number in 0..commands {
+            let command = format!("alone:{number}").into_bytes();
+            let applied = first.propose(command.clone()).await.expect("it is alone");
+            self.history.on_acknowledged(applied.index, command);
+        }
+        for node in &NODE_IDS[1..] {
+            self.start_node(*node).await;
         }
     }
 
@@ -196,7 +210,7 @@ impl SimulatedCluster {
         let mut config = RaftConfig::new(ClusterId([9; 16]), node, directory);
         config.command_size_max = 1 << 10;
         config.segment_size = 68 << 10;
-        config.snapshot_every = self.snapshot_every;
+        config.snapshot_every = self.snapshot_every.get();
         config.entries_kept = 5;
         config
     }
@@ -489,10 +503,7 @@ impl SimulatedCluster {
         } else {
             self.kill_node(node, true);
         }
-        let disk = self.with_rng(Disk::new);
-        self.disks.borrow_mut().insert(node, disk);
-        self.history
-            .update_counts(|counts| counts.replaced_disks += 1);
+        self.replace_disk(node);
         let pause = Duration::from_millis(self.with_rng(|rng| rng.below(800)));
         let world = Rc::clone(self);
         self.spawn(async move {
@@ -506,6 +517,14 @@ impl SimulatedCluster {
             }
             world.bouncing.borrow_mut().remove(&node);
         });
+    }
+
+    /// Gives a node that is not running an empty disk.
+    pub(crate) fn replace_disk(&self, node: NodeId) {
+        let disk = self.with_rng(Disk::new);
+        self.disks.borrow_mut().insert(node, disk);
+        self.history
+            .update_counts(|counts| counts.replaced_disks += 1);
     }
 
     /// Turns a node's process into a zombie: it keeps running, but the network delivers no more
@@ -545,7 +564,10 @@ impl SimulatedCluster {
     }
 
     fn isolate_random_node(&self) {
-        let lonely = NODE_IDS[self.with_rng(|rng| rng.index(NODE_IDS.len()))];
+        self.isolate(NODE_IDS[self.with_rng(|rng| rng.index(NODE_IDS.len()))]);
+    }
+
+    pub(crate) fn isolate(&self, lonely: NodeId) {
         for other in NODE_IDS.into_iter().filter(|node| *node != lonely) {
             self.network.cut_one_way(lonely, other);
             self.network.cut_one_way(other, lonely);
