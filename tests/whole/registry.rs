@@ -19,8 +19,12 @@ fn send(socket: impl Transport, line: &str, headers: &str, body: &Value) -> Valu
     } else {
         body.to_string()
     };
+    send_text(socket, line, headers, &body)
+}
+
+fn send_text(socket: impl Transport, line: &str, headers: &str, body: &str) -> Value {
     let head = format!("{line} HTTP/1.1\r\n{headers}Content-Length: {}", body.len());
-    let (status, text) = status_and_body(&exchange(socket, &head, &body));
+    let (status, text) = status_and_body(&exchange(socket, &head, body));
     let answer: Value = serde_json::from_str(&text).unwrap();
     assert!(
         answer["error_code"]

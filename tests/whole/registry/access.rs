@@ -4,7 +4,7 @@ use std::net::TcpStream;
 
 use serde_json::{Value, json};
 
-use super::{assert_refused, call, schema, send};
+use super::{assert_refused, call, schema, send, send_text};
 use crate::lab::http::{basic, http_socket};
 use crate::lab::secured::{ADMINISTRATOR, AUTHORIZER, PASSWORD};
 use crate::lab::{IDS, Lab, free_address, until_answer};
@@ -13,9 +13,8 @@ use crate::lab::{IDS, Lab, free_address, until_answer};
 fn the_registrys_own_port_serves_nothing_else_and_no_other_site() {
     let address = free_address();
     let lab = Lab::with(&[&format!("schema.registry.listener={address}")]);
-    let own = |line, headers, body: &Value| {
-        send(TcpStream::connect(address).unwrap(), line, headers, body)
-    };
+    let connect = || TcpStream::connect(address).unwrap();
+    let own = |line, headers, body: &Value| send(connect(), line, headers, body);
     let register = "POST /subjects/s/versions";
     assert_refused(
         &own(register, "Host: other.example\r\n", &schema("A")),
@@ -31,11 +30,9 @@ fn the_registrys_own_port_serves_nothing_else_and_no_other_site() {
         40301,
         "other.example",
     );
-    assert_refused(
-        &own(register, "", &schema(&"A".repeat(5 << 20))),
-        413,
-        "at most",
-    );
+    // The node closes a silent connection, so this text must be ready before the client connects.
+    let large = schema(&"A".repeat(5 << 20)).to_string();
+    assert_refused(&send_text(connect(), register, "", &large), 413, "at most");
     assert_refused(&own("GET /metrics", "", &Value::Null), 404, "/metrics");
     assert_eq!(own(register, "", &schema("B"))["id"], 1);
     assert_eq!(call(&lab, 1, "GET /subjects"), json!(["s"]));
