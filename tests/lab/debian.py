@@ -16,6 +16,9 @@ def minimal(suite: str, architecture: str | None = None) -> Path:
         foreign = [] if architecture == native else ["--foreign"]
         # The namespace keeps an interrupted installation from leaving its mounts behind.
         output("unshare", "--mount", "debootstrap", "--variant=minbase", "--include=adduser", f"--arch={architecture}", *foreign, suite, root)
+        # In a container, a foreign installation keeps a link to /proc. Cargo follows it when it lists the package's files, and fails.
+        if (root / "proc").is_symlink():
+            (root / "proc").unlink()
     native = output("dpkg", "--print-architecture").strip()
     architecture = architecture or native
     root = WORK / f"debian-{suite}-{architecture}"
