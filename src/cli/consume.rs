@@ -12,7 +12,6 @@ mod json;
 mod ledger;
 mod lookup;
 mod member;
-mod patience;
 mod place;
 mod position;
 mod printer;

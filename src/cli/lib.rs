@@ -43,6 +43,7 @@ mod mirror;
 mod node;
 mod output;
 mod partition;
+mod patience;
 mod private_file;
 mod problems;
 mod produce;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ottla_client::At;
 use ottla_storage::time::MonoMillis;
 
-use super::patience::Patience;
+use crate::patience::Patience;
 
 /// How long a leader may withhold records that it has before the command warns the user. Also the
 /// interval between repeated warnings.

@@ -24,9 +24,9 @@ use self::session::Session;
 use super::Options;
 use super::discovery::{self, Discovery};
 use super::member::TopicIdPartition;
-use super::patience::Patience;
 use super::printer::Printer;
 use crate::group::share::{self, Start};
+use crate::patience::{Patience, may_pass};
 use crate::stops::Stops;
 use crate::{message, say};
 
@@ -366,16 +366,5 @@ impl Worker<'_> {
                 "warning: the group keeps this member until its session times out: {error}"
             ));
         }
-    }
-}
-
-fn may_pass(error: &anyhow::Error) -> bool {
-    match error.downcast_ref() {
-        Some(
-            ClientError::Refused { code, .. }
-            | ClientError::Told { code, .. }
-            | ClientError::Partition { code, .. },
-        ) => code.is_retriable(),
-        other => other.is_some_and(ClientError::is_transient),
     }
 }

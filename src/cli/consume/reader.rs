@@ -28,9 +28,9 @@ use super::fetch::{Fetched, Wanted, fetch};
 use super::format::Shown;
 use super::lookup::{self, Listed};
 use super::member::TopicIdPartition;
-use super::patience::Patience;
 use super::printer::{Printer, Style, bytes_of};
 use super::records::next_position;
+use crate::patience::Patience;
 use crate::say;
 use crate::stops::Stops;
 

@@ -31,9 +31,9 @@ use super::calls::{self, Done, Offsets, Verdict, verdict};
 use super::cursor::{Cursor, Key};
 use super::ledger::Ledger;
 use super::member::{Member, TopicIdPartition};
-use super::patience::Patience;
 use super::place::{Place, PlaceLookup, Places};
 use super::reader::{Progress, Reader, Step, pause, say_moved};
+use crate::patience::Patience;
 use crate::say;
 
 /// The same commit interval as in Kafka's consumers.

@@ -19,6 +19,7 @@ use ottla_wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicP
 use ottla_wire::records::Records;
 use tokio::time::{Instant, sleep};
 
+use crate::patience::may_pass;
 use crate::topic::how_to_restore;
 
 /// A broker sends the first batch even if it is larger.
@@ -151,10 +152,6 @@ impl Logs {
         call: impl AsyncFn(&Link, Uuid) -> Result<T>,
     ) -> Result<T> {
         let deadline = Instant::now() + self.client.timeout();
-        let may_pass = |error: &anyhow::Error| {
-            code_of(error).is_some_and(ErrorCode::is_retriable)
-                || error.downcast_ref().is_some_and(ClientError::is_transient)
-        };
         loop {
             let outcome = match self.leader(place).await {
                 Ok((link, id)) => call(&link, id).await,
