@@ -16,6 +16,7 @@ mod moves;
 mod outcomes;
 mod plan;
 mod plan_file;
+mod polling;
 mod release;
 mod status;
 mod throttle;
@@ -30,6 +31,7 @@ pub(super) use self::apply::Moving;
 pub(super) use self::factor::with_factor;
 pub(super) use self::moves::target_sizes;
 pub(super) use self::plan::without as plan_without;
+pub(super) use self::polling::Polling;
 pub(super) use self::release::{
     Finished, forgotten as forgotten_throttles, release as unthrottle, wholly_throttled,
 };

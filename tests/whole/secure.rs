@@ -11,6 +11,7 @@ mod issuers;
 mod kept_alive;
 mod logins;
 mod mirrors;
+mod moves;
 mod proxies;
 mod quotas;
 mod sasl;

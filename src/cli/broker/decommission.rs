@@ -4,23 +4,18 @@
 //! while the broker is still registered, and afterwards allows the broker to join again.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use anyhow::{Result, bail};
-use ottla_client::Client;
-use tokio::time::sleep;
+use ottla_client::{Client, Cluster};
 
 use super::assignments;
 use crate::dry_run::DryRun;
 use crate::output::OutputFormat;
 use crate::reassign::{
-    Finished, is_limited, plan_without, progress, throttle_ends_by_itself, throttle_topics,
-    unthrottle, wholly_throttled,
+    Finished, Polling, is_limited, plan_without, progress, throttle_ends_by_itself,
+    throttle_topics, unthrottle, wholly_throttled,
 };
 use crate::{Connect, confirm, say, value};
-
-/// The interval between progress checks.
-const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -67,7 +62,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         broker: id,
         kept: &kept,
     };
-    if has_begun && !is_registered(&mut client, id).await? {
+    if has_begun && !is_registered(&client.cluster().await?, id) {
         say(&format!("broker {id} has left the cluster already"));
         if was_throttled && !options.dry_run.is_on {
             unthrottle(&mut client, finished).await?;
@@ -104,7 +99,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         "the replicas of broker {id} are moving to other brokers: {summary}"
     ));
     if options.wait {
-        let end = wait(&mut client, id).await;
+        let end = wait(&mut client, id).await?;
         if is_throttled {
             unthrottle(&mut client, finished).await?;
         }
@@ -125,9 +120,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
     Ok(())
 }
 
-async fn is_registered(client: &mut Client, id: i32) -> Result<bool> {
-    let cluster = client.cluster().await?;
-    Ok(cluster.brokers.iter().any(|broker| broker.id == id))
+fn is_registered(cluster: &Cluster, id: i32) -> bool {
+    cluster.brokers.iter().any(|broker| broker.id == id)
 }
 
 /// How a decommission has ended.
@@ -137,22 +131,17 @@ enum End {
     Cancelled,
 }
 
-/// Waits for the end of the decommission. After an error, it prints that error and tries again.
-async fn wait(client: &mut Client, id: i32) -> End {
-    let mut last = String::new();
+/// Waits for the end of the decommission.
+async fn wait(client: &mut Client, id: i32) -> Result<End> {
+    let mut polling = Polling::new(client.timeout());
     let mut has_begun = false;
     loop {
         let line = match end(client, id, &mut has_begun).await {
-            Ok(Some(end)) => return end,
+            Ok(Some(end)) => return Ok(end),
             Ok(None) => progress(client).await,
             Err(error) => Err(error),
         };
-        let line = line.unwrap_or_else(|error| format!("{error:#}"));
-        if line != last {
-            say(&line);
-            last = line;
-        }
-        sleep(PAUSE).await;
+        polling.pause(line).await?;
     }
 }
 
@@ -160,7 +149,7 @@ async fn wait(client: &mut Client, id: i32) -> End {
 /// after an answer has shown it. `has_begun` remembers that.
 async fn end(client: &mut Client, id: i32, has_begun: &mut bool) -> Result<Option<End>> {
     let cluster = client.cluster().await?;
-    if cluster.brokers.iter().all(|broker| broker.id != id) {
+    if !is_registered(&cluster, id) {
         return Ok(Some(End::Left));
     }
     let restrictions = assignments::of_all(client, &cluster).await?;

@@ -7,14 +7,14 @@ use anyhow::{Result, bail};
 use ottla_client::Client;
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
-use tokio::time::sleep;
 
 use super::layout::Layout;
 use super::moves::{self, Name, Ongoing};
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
+use super::polling::Polling;
 use super::release::{Finished, is_any_throttled, release};
-use super::status::{PAUSE, Status};
+use super::status::Status;
 use super::{check, directories, throttle, verify};
 use crate::dry_run::DryRun;
 use crate::output::print;
@@ -88,8 +88,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         // The report is printed once, and shows how the moves have ended.
         let finished = moving.finish(&mut client, &targets).await;
         let outcomes = verify::outcomes(&mut client, &targets, refusals).await;
-        print(&outcomes?, format)?;
+        let printed = outcomes.and_then(|outcomes| print(&outcomes, format));
         finished?;
+        printed?;
         say("done: every partition is where the plan says");
         return Ok(());
     }
@@ -189,7 +190,7 @@ impl Moving {
     pub(super) async fn finish(&self, client: &mut Client, targets: &[Target]) -> Result<()> {
         let names: BTreeSet<_> = targets.iter().map(Target::name).collect_tree();
         if self.wait {
-            let outcomes = wait(client, targets, &names).await;
+            let outcomes = wait(client, targets, &names).await?;
             // If no partition of this plan is throttled, the brokers' rates may have been set for
             // something else.
             if self.throttle.is_some() || is_any_throttled(client, &names).await? {
@@ -210,27 +211,26 @@ impl Moving {
     }
 }
 
-/// Waits until none of these partitions is moving. After an error, it prints that error and tries
-/// again.
-async fn wait(client: &mut Client, targets: &[Target], names: &BTreeSet<Name>) -> Outcomes {
-    let mut last = String::new();
+/// Waits until none of these partitions is moving.
+async fn wait(client: &mut Client, targets: &[Target], names: &BTreeSet<Name>) -> Result<Outcomes> {
+    let mut polling = Polling::new(client.timeout());
     loop {
         let line = match Status::query(client, Some(names)).await {
             Ok(status) if status.is_empty() => {
                 match verify::outcomes(client, targets, Refusals::new()).await {
-                    Ok(outcomes) if outcomes.count(&["moving", "unknown"]) == 0 => return outcomes,
-                    Ok(_) => "waiting for brokers to say in which directories their replicas are"
-                        .to_owned(),
-                    Err(error) => format!("{error:#}"),
+                    Ok(outcomes) if outcomes.count(&["moving", "unknown"]) == 0 => {
+                        return Ok(outcomes);
+                    }
+                    Ok(_) => Ok(
+                        "waiting for brokers to say in which directories their replicas are"
+                            .to_owned(),
+                    ),
+                    Err(error) => Err(error),
                 }
             }
-            Ok(status) => status.line(),
-            Err(error) => format!("{error:#}"),
+            Ok(status) => Ok(status.line()),
+            Err(error) => Err(error),
         };
-        if line != last {
-            say(&line);
-            last = line;
-        }
-        sleep(PAUSE).await;
+        polling.pause(line).await?;
     }
 }

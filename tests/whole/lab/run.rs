@@ -105,7 +105,7 @@ pub(crate) fn signal(process: u32, signal: Signal) {
 
 /// Commands run against the lab's nodes, in the lab's directory.
 impl Lab {
-    fn client_command(&self, line: &str) -> Command {
+    pub(crate) fn client_command(&self, line: &str) -> Command {
         let mut command = against(&self.bootstrap(), line);
         command.current_dir(self.directory.path());
         command
