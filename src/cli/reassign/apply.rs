@@ -199,10 +199,14 @@ impl Moving {
             let all = targets.len();
             let missed = outcomes.count(&["elsewhere", "absent"]);
             if missed > 0 {
+                let hint = match outcomes.count(&["absent"]) {
+                    0 => "",
+                    _ => "; a topic also looks deleted if you have lost the Describe permission",
+                };
                 bail!(
                     "{missed} of {all} moves were cancelled, replaced or abandoned, or their \
                      topic was deleted: the nodes' logs say why, and the same command starts them \
-                     again"
+                     again{hint}"
                 );
             }
         }

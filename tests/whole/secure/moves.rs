@@ -127,3 +127,13 @@ fn the_wait_for_a_decommission_fails_once_its_user_is_deleted() {
     let waiter = Waiter::start(&lab, "broker decommission 3 --yes");
     waiter.assert_fails_after(&lab, "user delete bob --yes", "refused the login");
 }
+
+#[test]
+fn a_topic_that_an_acl_hides_is_not_just_called_deleted() {
+    let lab = cluster();
+    let waiter = Waiter::start(&lab, "topic alter t --replication-factor 3");
+    as_admin(&lab, "acl remove --principal bob --topic t --yes", "");
+    as_admin(&lab, "reassign throttle 1GiB", "");
+    let error = waiter.until_error();
+    assert!(error.contains("lost the Describe permission"), "{error}");
+}
