@@ -2,6 +2,7 @@
 //! each thread reads.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
@@ -12,16 +13,23 @@ use ottla::wire::records::Records;
 
 use crate::lab::client::Client;
 use crate::lab::records::{PRODUCE_VERSION, batch, produce_request};
-use crate::lab::{Lab, until};
+use crate::lab::{Lab, until, until_answer};
 
 const PARTITIONS: i32 = 20;
 
-fn bytes_read_by_the_core(lab: &Lab) -> usize {
-    let threads = fs::read_dir(format!("/proc/{}/task", lab.node(1).id())).unwrap();
-    let mut threads = threads.map(|it| it.unwrap().path());
-    let core =
-        threads.find(|it| fs::read_to_string(it.join("comm")).is_ok_and(|name| name == "core-0\n"));
-    let counters = fs::read_to_string(core.unwrap().join("io")).unwrap();
+/// The core's directory in `/proc`. A thread takes its name when it first runs, which can be after
+/// the node has begun to listen.
+fn core_thread(lab: &Lab) -> PathBuf {
+    let find = || {
+        let threads = fs::read_dir(format!("/proc/{}/task", lab.node(1).id())).unwrap();
+        let mut threads = threads.map(|it| it.unwrap().path());
+        threads.find(|it| fs::read_to_string(it.join("comm")).is_ok_and(|name| name == "core-0\n"))
+    };
+    until_answer(find, Option::is_some).unwrap()
+}
+
+fn bytes_read_by(thread: &Path) -> usize {
+    let counters = fs::read_to_string(thread.join("io")).unwrap();
     let line = counters.lines().find_map(|it| it.strip_prefix("rchar: "));
     line.unwrap().parse().unwrap()
 }
@@ -104,11 +112,12 @@ fn a_core_only_sends_the_records_of_logs_that_were_closed() {
     lab.stop_and_restart(1);
 
     let mut client = lab.connect(1);
-    let before = bytes_read_by_the_core(&lab);
+    let core = core_thread(&lab);
+    let before = bytes_read_by(&core);
     fetch_all(&mut client);
-    let fetched = bytes_read_by_the_core(&lab);
+    let fetched = bytes_read_by(&core);
     look_up_all(&mut client);
-    let for_lookups = bytes_read_by_the_core(&lab) - fetched;
+    let for_lookups = bytes_read_by(&core) - fetched;
     let for_fetches = fetched - before;
     let counts = format!("{for_fetches} and {for_lookups} bytes read for {total}");
     assert!(for_fetches < total * 3 / 2, "{counts}");
