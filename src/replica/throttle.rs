@@ -6,6 +6,8 @@
 //! with `balance.enable` every reassignment is throttled, listed or not.
 //!
 //! - An in-sync replica is never throttled, because producers wait for it.
+//! - A throttle that belongs to moves slows only the replicas that they add. Any other replica that
+//!   lags leaves its partition short of a copy.
 //! - The throttle never shortens a response. It delays later responses instead, so the average rate
 //!   holds for responses of any size.
 
@@ -13,7 +15,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_config::topic_keys;
-use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId};
+use ottla_metadata::image::MoveThrottle;
+use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, PartitionIndex, TopicId};
 use ottla_platform::sync::Mutex;
 use ottla_storage::pace::TokenBucket;
 use ottla_storage::time::MonoMillis;
@@ -123,17 +126,36 @@ impl Throttle {
         let Some(known) = known.filter(|known| !known.isr.contains(&follower)) else {
             return false;
         };
-        if self.covers_all_moves.load(Ordering::Relaxed)
-            && known.adding_replicas.contains(&follower)
-        {
+        let is_new = known.adding_replicas.contains(&follower);
+        if is_new && self.covers_all_moves.load(Ordering::Relaxed) {
             return true;
         }
-        let named = image
+        let setting = side.throttled_replicas_setting();
+        let Some(list) = image
             .topic_overrides(topic)
-            .and_then(|set| set.get(side.throttled_replicas_setting()));
-        let mine = format!("{}:{}", partition.get(), me.get());
-        named.is_some_and(|named| named.split(',').any(|item| item == "*" || item == mine))
+            .and_then(|set| set.get(setting))
+        else {
+            return false;
+        };
+        let of_moves = image.move_throttle(&ConfigResource::Topic(topic), setting);
+        let entry = format!("{}:{}", partition.get(), me.get());
+        list_covers(list, of_moves, &entry, is_new)
     }
+}
+
+/// Whether a topic's `list` of throttled replicas applies to `entry`, which is `partition:broker`.
+/// What moves have put into the list counts only if the follower is a new replica.
+///
+/// This runs for each lagging partition of a fetch, where [`MoveThrottle::undone`] costs too much.
+fn list_covers(list: &str, of_moves: Option<&MoveThrottle>, entry: &str, is_new: bool) -> bool {
+    let is_match = |item: &str| item == "*" || item == entry;
+    let mut matches = list.split(',').filter(|item| is_match(item));
+    let Some(moves) = of_moves.filter(|_| !is_new) else {
+        return matches.next().is_some();
+    };
+    let mut previous = moves.previous.iter().flat_map(|list| list.split(','));
+    let was_covered = previous.any(is_match);
+    matches.any(|item| was_covered || moves.value.split(',').all(|set| set != item))
 }
 
 #[cfg(test)]
@@ -142,6 +164,34 @@ mod tests {
 
     fn at_millis(millis: u64) -> MonoMillis {
         MonoMillis::ZERO.saturating_add(Duration::from_millis(millis))
+    }
+
+    #[test]
+    fn the_entries_of_moves_cover_only_new_replicas() {
+        // The list before the moves, as they set it, and now; whether an old and a new replica are
+        // throttled.
+        for (previous, value, list, expected) in [
+            (None, None, "*", [true, true]),
+            (None, None, "0:2,0:1", [true, true]),
+            (None, None, "0:11", [false, false]),
+            (None, Some("*"), "*", [false, true]),
+            (None, Some("0:1"), "0:1", [false, true]),
+            (None, Some("0:2"), "0:2", [false, false]),
+            (Some("*"), Some("*"), "*", [true, true]),
+            (Some("0:1"), Some("*"), "*", [true, true]),
+            (Some("0:2"), Some("*"), "*", [false, true]),
+            (None, Some("0:2"), "0:2,0:1", [true, true]),
+            (None, Some("0:1"), "0:2,0:1", [false, true]),
+            (None, Some("*"), "0:1", [true, true]),
+            (Some("0:1"), Some("0:1,0:2"), "0:2", [false, false]),
+        ] {
+            let of_moves = value.map(|value: &str| MoveThrottle {
+                previous: previous.map(str::to_owned),
+                value: value.to_owned(),
+            });
+            let covers = |is_new| list_covers(list, of_moves.as_ref(), "0:1", is_new);
+            assert_eq!([false, true].map(covers), expected, "{list} {of_moves:?}");
+        }
     }
 
     #[test]

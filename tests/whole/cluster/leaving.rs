@@ -67,6 +67,37 @@ fn a_decommission_removes_its_own_throttle_and_no_other() {
     assert_eq!(lab.run("reassign status", ""), "nothing moves\n");
 }
 
+/// The throttle kept all the node's replicas out of sync, even those of partitions that stay.
+#[test]
+fn a_restarted_node_catches_up_during_a_throttled_decommission() {
+    let mut lab = Lab::start_three();
+    lab.until_live(&[1, 2, 3]);
+    lab.run("topic create t -p 3 -r 2 -c min.insync.replicas=1", "");
+    let lines = ("x".repeat(1000) + "\n").repeat(4000);
+    let fill = |lab: &Lab| {
+        for partition in 0..3 {
+            lab.run(&format!("produce t -p {partition}"), &lines);
+        }
+    };
+    let moves = |lab: &Lab| {
+        lab.json("reassign status")["moves"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    let lagging = |lab: &Lab| lab.json("cluster status")["under_replicated_partitions"].clone();
+    fill(&lab);
+    lab.run("broker decommission 3 --yes --throttle 1KiB", "");
+    until("both partitions of node 3 move", || moves(&lab) == 2);
+
+    lab.stop(2);
+    fill(&lab);
+    until("both replicas of node 2 lag", || lagging(&lab) == 2);
+    lab.start_all();
+    until("node 2 has caught up", || lagging(&lab) == 0);
+    assert_eq!(moves(&lab), 2, "the new replicas are still throttled");
+}
+
 #[test]
 fn a_recommission_ends_the_command_that_waits_for_the_decommission() {
     let lab = Lab::start_three();
