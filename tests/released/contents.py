@@ -1,5 +1,6 @@
 """What a release stores for the test. Each function writes one kind of data, and returns the steps that read it again."""
 
+import base64
 import json
 import os
 from collections.abc import Callable
@@ -306,9 +307,12 @@ def durable_writes(node: Node) -> list[Question]:
 
 def cut_durable_segment(node: Node) -> None:
     """Leaves the last records of a killed node only in its write-ahead log, as a power failure does."""
-    entries = write_ahead.entries(node.data)
-    check(len({entry.topic_id for entry in entries}) == 1, "the write-ahead log must hold the topic `durable` and no other")
-    os.truncate(node.data / f"durable-0/{0:020}.log", min(entry.position for entry in entries))
+    directory = node.data / "durable-0"
+    topic_id = base64.urlsafe_b64decode((directory / "partition.metadata").read_text().split()[-1] + "==")
+    # From level 25 on, the write-ahead log also has entries of the coordinators' topics.
+    positions = [entry.position for entry in write_ahead.entries(node.data) if entry.topic_id == topic_id]
+    check(positions, "the write-ahead log must hold the topic `durable`")
+    os.truncate(directory / f"{0:020}.log", min(positions))
 
 
 def before_the_kill(node: Node, level: int) -> list[Question]:
