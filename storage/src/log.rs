@@ -48,6 +48,7 @@ pub(crate) mod files;
 mod follower;
 mod idle;
 mod lost;
+pub(crate) mod rebuild;
 mod recall;
 mod reindex;
 mod retention;
@@ -334,6 +335,13 @@ impl PartitionLog {
         self.shared.request_flush();
     }
 
+    /// Like [`Self::request_flush`], but syncs the log's own files instead of using the write-ahead
+    /// log.
+    pub fn request_sync(&mut self) {
+        self.unflushed = UnflushedCounts::default();
+        self.shared.request_sync();
+    }
+
     /// Records that `epoch` starts at the log end, unless it is the latest epoch already. A new
     /// leader calls this. No sync is needed: if a batch of the epoch survives a crash, recovery
     /// restores the epoch from that batch.
@@ -392,7 +400,7 @@ impl PartitionLog {
     }
 
     fn publish_view(&self) {
-        self.shared.view.store(Arc::new(self.build_view()));
+        self.shared.publish_view(Arc::new(self.build_view()));
     }
 
     /// Whether the log accepts appends. If a truncation has just finished, this first installs the
@@ -406,6 +414,7 @@ impl PartitionLog {
                 self.transactions = rebuilt.transactions;
                 self.snapshots =
                     SnapshotTracker::new(&self.view(), &self.producers, rebuilt.replayed_from);
+                self.ensure_snapshot_if_without_epochs();
                 self.publish_view();
             }
             self.phase = WriterPhase::Ready;
@@ -427,8 +436,7 @@ impl PartitionLog {
         if flush.on_ack {
             self.request_flush();
         } else if is_sync_due {
-            self.unflushed = UnflushedCounts::default();
-            self.shared.request_sync();
+            self.request_sync();
         }
     }
 }

@@ -39,6 +39,7 @@ use crate::time::WallMillis;
 mod copies;
 mod damage;
 mod excerpt;
+mod invariants;
 mod verified;
 
 pub use damage::Scrubbed;
@@ -461,6 +462,13 @@ impl LogView {
             }
         });
         sizes.sum()
+    }
+
+    /// The base offset of the first segment, which may lie below the log start.
+    pub(crate) fn first_base(&self) -> Offset {
+        self.segments
+            .first()
+            .map_or(self.log_start, |segment| segment.base())
     }
 
     /// The base offset of the active segment, or the log end offset if the log has no segment yet.

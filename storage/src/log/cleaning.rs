@@ -64,7 +64,7 @@ impl PartitionLog {
         }
         // While compaction was disabled, a roll may have postponed its producer snapshot. Have that
         // snapshot written now.
-        self.post_postponed_snapshot(self.bounds.log_start);
+        self.post_postponed_snapshot();
         Some(Box::new(CompactionSnapshot {
             view: self.shared.view.load_full(),
             config: Arc::clone(&self.config),

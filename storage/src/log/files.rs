@@ -1,29 +1,22 @@
-//! Blocking file operations of a log: removing segments, rebuilding the producer state, and closing
-//! the log.
+//! Blocking file operations of a log: removing segments and snapshots, and closing the log.
 //!
 //! - It is not an error if a file to be removed is missing. A crash or an earlier attempt may have
 //!   removed it.
 //! - As in Kafka, the files of a removed segment are first renamed to `.deleted`, and are deleted
 //!   after a delay. The delay gives operators and slow readers time to use the files.
 
-use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use super::{PartitionLog, Transactions, TransactionsOpenAtHole, aborted_files};
+use super::{PartitionLog, aborted_files};
 
 use crate::directory::{Directory, Fault, TRANSIENT_ERROR_RETRY_DELAY};
-use crate::fs::{OpenMode, SequentialReader};
+use crate::fs::OpenMode;
 use crate::ids::Offset;
-use crate::index::AbortedTxnIndex;
-use crate::producer_state::{ArrivalTimeRange, ProducerStates, ReadSnapshotError};
-use crate::segment::checked::VerifyingBatchReader;
 use crate::segment::file::{PathState, SegmentFile};
-use crate::segment::scan::ScanError;
 use crate::segment::{FileKind, Segment, SegmentDir, replace_small_file, write_index_files};
-use crate::time::WallMillis;
-use crate::view::{LogView, ReadError};
+use crate::view::LogView;
 use crate::write_ahead;
 
 /// The suffix of a file that is to be removed.
@@ -32,18 +25,6 @@ pub(crate) const DELETED_SUFFIX: &str = "deleted";
 /// A log of up to this size can be opened quickly without index files or a producer snapshot (see
 /// `is_small_log`). Reading this many bytes usually takes less time than one sync.
 const SMALL_LOG_BYTES_MAX: u64 = 64 << 10;
-
-/// The minimum time for which a log remembers a producer that it loaded from a snapshot or segment.
-/// The time runs from the file's last write, and is capped at `producer.id.expiration.ms`.
-///
-/// Without this minimum, a producer whose batches carry old timestamps would expire at once. An
-/// hour is enough for a client to retry, and short enough that repeated restarts do not keep idle
-/// producer ids alive.
-const PRODUCER_RETRY_WINDOW: Duration = Duration::from_hours(1);
-/// When producer state is rebuilt from the log, only the producers of this many most recent batches
-/// are granted `PRODUCER_RETRY_WINDOW`. The window is measured from the segment's last write, and
-/// older batches may have arrived days before that write.
-const RETRY_WINDOW_BATCHES_MAX: usize = 10_000;
 
 /// Whether a log is small enough to open quickly without index files or a producer snapshot. A log
 /// that starts above offset 0 does not qualify, because it needs a snapshot to remember the
@@ -82,8 +63,17 @@ impl RemovedSegment {
 
     /// Renames the segment's files to `.deleted`.
     pub(crate) fn rename_files_to_deleted(&self, home: &SegmentDir) -> Result<(), Fault> {
+        self.rename_files_to_deleted_except(home, None)
+    }
+
+    /// Like [`Self::rename_files_to_deleted`], but leaves the file of the kind `kept` in place.
+    pub(super) fn rename_files_to_deleted_except(
+        &self,
+        home: &SegmentDir,
+        kept: Option<FileKind>,
+    ) -> Result<(), Fault> {
         self.keep_file_open_for_readers()?;
-        for kind in FileKind::ALL {
+        for kind in FileKind::ALL.into_iter().filter(|it| Some(*it) != kept) {
             let path = home.path(self.base, kind);
             ignore_missing(
                 home.fs
@@ -176,7 +166,7 @@ pub(crate) fn delete_segments_later(
 }
 
 /// The offsets of the producer snapshots in a log's directory, in ascending order.
-fn snapshot_offsets(home: &SegmentDir) -> io::Result<Vec<Offset>> {
+pub(crate) fn snapshot_offsets(home: &SegmentDir) -> io::Result<Vec<Offset>> {
     let mut found: Vec<_> = home
         .fs
         .list(&home.dir)?
@@ -190,10 +180,17 @@ fn snapshot_offsets(home: &SegmentDir) -> io::Result<Vec<Offset>> {
 
 /// Deletes the producer snapshots whose offset is above `end`.
 pub(crate) fn remove_snapshots_above(home: &SegmentDir, end: Offset) -> Result<(), Fault> {
+    remove_snapshots_if(home, |offset| offset > end)
+}
+
+pub(super) fn remove_snapshots_if(
+    home: &SegmentDir,
+    is_outdated: impl Fn(Offset) -> bool,
+) -> Result<(), Fault> {
     for offset in snapshot_offsets(home)
         .map_err(Fault::from_io_error)?
         .into_iter()
-        .filter(|offset| *offset > end)
+        .filter(|offset| is_outdated(*offset))
     {
         ignore_missing(
             home.fs
@@ -202,16 +199,6 @@ pub(crate) fn remove_snapshots_above(home: &SegmentDir, end: Offset) -> Result<(
         .map_err(Fault::from_io_error)?;
     }
     Ok(())
-}
-
-/// The producer and transaction state that was rebuilt from a log's files.
-#[derive(Debug)]
-pub(crate) struct RebuiltProducerState {
-    pub(crate) producers: ProducerStates,
-    pub(crate) transactions: Transactions,
-    /// The offset at which the replay started: the offset of the loaded producer snapshot, or the
-    /// log start if no snapshot was usable.
-    pub(crate) replayed_from: Offset,
 }
 
 /// Writes the producer snapshot for the end of `view`. Writes nothing if the view's transaction
@@ -229,185 +216,6 @@ pub(crate) fn write_snapshot(
     }
     aborted_files::save(home, view)?;
     replace_small_file(home, view.log_end, FileKind::ProducerSnapshot, snapshot)
-}
-
-/// Rebuilds the producer state of `view` by loading the newest usable snapshot and replaying the
-/// batches after it.
-pub(crate) fn rebuild_producers(
-    view: &LogView,
-    home: &SegmentDir,
-    now: WallMillis,
-    expiry: Duration,
-) -> Result<RebuiltProducerState, ReadError> {
-    let fault = |source| ReadError::Segment {
-        base: view.log_start,
-        source: ScanError::Io {
-            position: 0,
-            source,
-        },
-    };
-    let snapshots = snapshot_offsets(home).map_err(fault)?;
-    let mut used = None;
-    for offset in snapshots.iter().copied().rev() {
-        // A snapshot exactly at the log start is usable. It preserves the producers that have no
-        // records left on the local disk.
-        if offset < view.log_start || offset > view.log_end {
-            continue;
-        }
-        match read_snapshot(home, offset, now, expiry) {
-            Ok(producers) => {
-                used = Some((offset, producers));
-                break;
-            }
-            Err(ReadSnapshotError::Io(source)) => return Err(fault(source)),
-            // Fall back to an earlier snapshot, which only makes the replay longer.
-            Err(error) => {
-                let dir = home.dir.display();
-                tracing::warn!(%dir, %offset, %error, "a producer snapshot can't be used, so the producers' state is rebuilt from the log");
-                remove_snapshot(home, offset);
-            }
-        }
-    }
-    let mut start = None;
-    if let Some((offset, producers)) = used {
-        let aborted = aborted_files::load(home, view, offset).map_err(fault)?;
-        if aborted.is_none() {
-            let dir = home.dir.display();
-            tracing::warn!(%dir, "a transaction index is missing or damaged: reading the whole log");
-        }
-        start = aborted.map(|aborted| (offset, producers, aborted));
-    }
-    let (from, mut producers, mut aborted) = start.unwrap_or_else(|| {
-        let producers = ProducerStates::new(view.log_start);
-        (view.log_start, producers, AbortedTxnIndex::default())
-    });
-    let crossed_holes = replay_batches(view, &mut producers, &mut aborted, from, expiry)?;
-    remove_obsolete_snapshots(home, view, &snapshots, from);
-    let transactions = Transactions::new(aborted, &producers, crossed_holes);
-    Ok(RebuiltProducerState {
-        producers,
-        transactions,
-        replayed_from: from,
-    })
-}
-
-fn read_snapshot(
-    home: &SegmentDir,
-    offset: Offset,
-    now: WallMillis,
-    expiry: Duration,
-) -> Result<ProducerStates, ReadSnapshotError> {
-    let path = home.path(offset, FileKind::ProducerSnapshot);
-    let file = home.fs.open(&path, OpenMode::Read)?;
-    let stat = file.stat()?;
-    let received = producer_last_seen_range(home, stat.modified, expiry);
-    let source = SequentialReader::new(&*file);
-    ProducerStates::read_snapshot(source, stat.len, offset, received, now, expiry)
-}
-
-/// A producer expires `expiry` after it was last seen. For producers that are loaded from a file,
-/// the last-seen time comes from a batch timestamp, and this returns the range to clamp it to.
-/// `modified` is the file's modification time.
-fn producer_last_seen_range(
-    home: &SegmentDir,
-    modified: WallMillis,
-    expiry: Duration,
-) -> ArrivalTimeRange {
-    ArrivalTimeRange {
-        earliest: modified.saturating_sub(expiry.saturating_sub(PRODUCER_RETRY_WINDOW)),
-        // Take the later of the current time and the file's modification time. The clock may have
-        // been behind at either moment, and too early a time would make the producers expire early.
-        latest: home
-            .wall_clock_now()
-            .map_or(WallMillis::MAX, |now| now.max(modified)),
-    }
-}
-
-/// Deletes obsolete producer snapshots, which were written when the log was closed on earlier
-/// occasions. Keeps the snapshot at offset `used`, from which the producer state has just been
-/// rebuilt. Also keeps the snapshots at segment base offsets, which are deleted together with their
-/// segments.
-fn remove_obsolete_snapshots(
-    home: &SegmentDir,
-    view: &LogView,
-    snapshots: &[Offset],
-    used: Offset,
-) {
-    for offset in snapshots.iter().copied() {
-        if offset != used && !view.is_segment_base_offset(offset) {
-            remove_snapshot(home, offset);
-        }
-    }
-}
-
-pub(super) fn remove_snapshot(home: &SegmentDir, offset: Offset) {
-    let path = home.path(offset, FileKind::ProducerSnapshot);
-    if let Err(error) = ignore_missing(home.fs.remove(&path)) {
-        tracing::warn!(path = %path.display(), %error, "could not delete a producer snapshot");
-    }
-}
-
-fn replay_batches(
-    view: &LogView,
-    producers: &mut ProducerStates,
-    aborted: &mut AbortedTxnIndex,
-    from: Offset,
-    expiry: Duration,
-) -> Result<Vec<TransactionsOpenAtHole>, ReadError> {
-    let mut crossed_holes = Vec::new();
-    let mut recent = VecDeque::new();
-    for at in view.index_of_segment_containing(from)..view.segments.len() {
-        let Some(visible) = view
-            .segment_at_index(at)
-            .filter(|visible| visible.size > 0 && from < view.segment_end_offset(at))
-        else {
-            continue;
-        };
-        if visible.segment.is_hole() {
-            crossed_holes.push(TransactionsOpenAtHole::new(
-                view.segment_end_offset(at),
-                producers,
-            ));
-            continue;
-        }
-        let fault = |source| visible.on_scan_error(source);
-        let file = visible.file().map_err(fault)?;
-        let stat = file.stat().map_err(|source| {
-            fault(ScanError::Io {
-                position: 0,
-                source,
-            })
-        })?;
-        let received = producer_last_seen_range(visible.segment.home(), stat.modified, expiry);
-        producers.set_arrival_time_range(ArrivalTimeRange::no_later_than(received.latest));
-        let mut reader = VerifyingBatchReader::new(
-            view.expected_segment_contents(at, visible),
-            file,
-            visible.boundary_at_or_before(from),
-            1 << 20,
-        );
-        while let Some(batch) = reader.next().map_err(fault)? {
-            let header = batch.header();
-            if header.last_offset() < from {
-                continue;
-            }
-            recent.extend(header.producer_id().map(|id| (id, received.earliest)));
-            if recent.len() > RETRY_WINDOW_BATCHES_MAX {
-                recent.pop_front();
-            }
-            if !header.attributes().is_control() {
-                producers.replay_data(header);
-            } else if let Err(error) = Transactions::replay_txn_batch(aborted, producers, &batch) {
-                tracing::error!(dir = %visible.segment.home().dir.display(), %error, "cannot read \
-                    a transaction marker, so its transaction stays open");
-            }
-        }
-    }
-    for (id, seen) in recent {
-        producers.postpone_expiry(id, seen);
-    }
-    producers.advance_to(view.log_end);
-    Ok(crossed_holes)
 }
 
 impl PartitionLog {

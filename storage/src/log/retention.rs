@@ -63,7 +63,6 @@ impl PartitionLog {
         if to <= self.bounds.log_start {
             return false;
         }
-        self.ensure_snapshot_before_deletion(to);
         self.bounds.log_start = to;
         Arc::make_mut(&mut self.epochs).truncate_from_start(to);
         if self.view().transactions.is_partial {

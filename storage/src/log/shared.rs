@@ -197,6 +197,7 @@ impl LogShared {
             flush_delay: opened.config.flush.flush_delay(),
             is_settling: false,
         };
+        debug_assert_eq!(opened.view.broken_invariant(None, opened.flushed), None);
         directory.open_files.increment_log_count();
         Self {
             key,
@@ -217,6 +218,15 @@ impl LogShared {
             removed_unsynced: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }
+    }
+
+    /// Makes `view` the one that readers get. Only the writer calls this.
+    pub(super) fn publish_view(&self, view: Arc<LogView>) {
+        debug_assert_eq!(
+            view.broken_invariant(Some(&self.view.load()), self.flushed_offset()),
+            None
+        );
+        self.view.store(view);
     }
 
     /// Whether the log is closed. A job must not write the files or the journal record of a closed

@@ -3,9 +3,9 @@
 //! - A snapshot holds all producers, so it can be large. A segment roll may therefore skip a large
 //!   snapshot until the log has grown by several times the snapshot's size. Snapshots thus take a
 //!   fraction of the log's space, and the replay after a crash stays bounded.
-//! - The latest skipped snapshot stays in memory (`postponed`). It is written before any record
-//!   after the newest snapshot on disk is deleted from the start of the log, because a replay could
-//!   no longer recover the producer of that record.
+//! - The latest skipped snapshot stays in memory (`postponed`).
+//! - Invariant S13: before retention removes a segment that a replay would need, the log writes a
+//!   snapshot that makes the segment unnecessary.
 //! - A compacted log does not skip snapshots. A replay from an old snapshot could miss a
 //!   transaction marker that the cleaner has removed.
 //! - The thread that appends to the log only clones the producer state. The I/O thread encodes it.
@@ -129,10 +129,8 @@ impl PartitionLog {
     pub(super) fn build_snapshot_job_for_roll(&mut self, view: LogView) -> SnapshotJob {
         let size = self.producers.snapshot_size();
         let roll_write_policy = &self.shared.directory.roll_write_policy;
-        let has_usable_snapshot = self.snapshots.written >= self.bounds.log_start;
         let may_leave_out = roll_write_policy
             .may_skip_full_file_write(size <= SMALL_SNAPSHOT_BYTES_MAX)
-            && has_usable_snapshot
             && !self.config.compaction.is_enabled;
         let snapshots = &mut self.snapshots;
         let bytes_since_snapshot = snapshots
@@ -157,8 +155,8 @@ impl PartitionLog {
         }
     }
 
-    /// Prepares for the deletion of the batches below `offset`. If rebuilding the producer state
-    /// would need any of those batches, queues a job that writes the postponed producer snapshot.
+    /// Prepares for the removal of the segments below `offset`. If rebuilding the producer state
+    /// would need any of them, queues a job that writes a later snapshot.
     ///
     /// Call this before the log forgets the aborted transactions below `offset`, because the job
     /// also writes transaction indexes. These indexes must still list the old transactions, in case
@@ -167,24 +165,36 @@ impl PartitionLog {
         if self.snapshots.written >= offset {
             return;
         }
-        self.post_postponed_snapshot(offset.max(self.bounds.log_start));
+        // The postponed snapshot is the better one, because a truncation is less likely to reach
+        // it.
+        match self.snapshots.postponed.take() {
+            Some(postponed) if postponed.offset >= offset => self.post_snapshot(postponed),
+            _ if self.producers.is_empty() => {}
+            _ => self.post_snapshot(Box::new(Snapshot::of(&self.producers, self.bounds.log_end))),
+        }
     }
 
-    /// Queues the write of the postponed producer snapshot, if any. A snapshot below `log_start` is
-    /// useless and is not written.
-    pub(super) fn post_postponed_snapshot(&mut self, log_start: Offset) {
-        let Some(postponed) = self
-            .snapshots
-            .postponed
-            .take_if(|it| it.offset >= log_start)
-        else {
-            return;
-        };
-        self.snapshots.written = postponed.offset;
+    /// Call this after a truncation. If that has left neither a record nor an epoch, only a snapshot
+    /// tells a recovery that the log was not restarted, and still has its producers.
+    pub(super) fn ensure_snapshot_if_without_epochs(&mut self) {
+        if self.epochs.latest().is_none() && self.bounds.log_start == self.bounds.log_end {
+            self.ensure_snapshot_before_deletion(self.bounds.log_end);
+        }
+    }
+
+    /// Queues the write of the postponed producer snapshot, if any.
+    pub(super) fn post_postponed_snapshot(&mut self) {
+        if let Some(postponed) = self.snapshots.postponed.take() {
+            self.post_snapshot(postponed);
+        }
+    }
+
+    fn post_snapshot(&mut self, snapshot: Box<Snapshot>) {
+        self.snapshots.written = snapshot.offset;
         self.snapshots.bytes_since_snapshot = Some(0);
         let snapshot_job = SnapshotJob {
             view: self.build_view(),
-            snapshot: Some(postponed),
+            snapshot: Some(snapshot),
             _outdated: None,
         };
         self.shared.post_job(move |directory, log| {

@@ -17,7 +17,8 @@ use std::time::Duration;
 
 use ottla_platform::sync::Mutex;
 
-use super::files::{self, RebuiltProducerState, RemovedSegment};
+use super::files::{self, RemovedSegment};
+use super::rebuild::{RebuiltProducerState, rebuild_producers};
 use super::shared::TruncatedTail;
 use super::snapshots::SnapshotTracker;
 use super::{ActiveSegmentState, LogShared, PartitionLog, WriterPhase, aside, index_limits};
@@ -28,7 +29,7 @@ use crate::index::{OffsetEntry, SegmentIndex};
 use crate::producer_state::ProducerStates;
 use crate::segment::checked::{SegmentExpectations, VerifyingBatchReader};
 use crate::segment::scan::{HeaderScan, ScanError};
-use crate::segment::{Segment, SegmentDir, write_index_files};
+use crate::segment::{FileKind, Segment, SegmentDir, write_index_files};
 use crate::time::WallMillis;
 use crate::view::{LogView, ReadError};
 use crate::write_ahead;
@@ -61,6 +62,18 @@ struct TruncatedSegment {
     size: u64,
 }
 
+/// What a truncation leaves of a log.
+enum Remainder {
+    /// The log keeps its history up to the new end, and with it the producers of its deleted
+    /// records. `kept` may be empty.
+    Prefix {
+        kept: Vec<Arc<Segment>>,
+        cut: Option<TruncatedSegment>,
+    },
+    /// The log starts again without a history, in a segment with this base offset.
+    Nothing { base: Offset },
+}
+
 /// A job for the I/O thread that applies one truncation to the log's files and rebuilds the
 /// producer state.
 #[derive(Debug)]
@@ -68,6 +81,8 @@ struct TruncationJob {
     removed: Vec<RemovedSegment>,
     cut: Option<TruncatedSegment>,
     view: Arc<LogView>,
+    /// Whether the log starts again without a history.
+    is_restart: bool,
     slot: Arc<TruncationResultSlot>,
     delete_after: Duration,
     now: WallMillis,
@@ -153,6 +168,7 @@ impl PartitionLog {
         self.check_truncatable()?;
         if target >= self.bounds.log_end {
             if Arc::make_mut(&mut self.epochs).truncate_from_end(target) {
+                self.ensure_snapshot_if_without_epochs();
                 self.publish_view();
             }
             return Ok(self.bounds.log_end);
@@ -176,8 +192,8 @@ impl PartitionLog {
         let (position, new_end) =
             find_truncation_point(view.expected_segment_contents(at, visible), target)
                 .map_err(fault)?;
-        if new_end <= self.bounds.log_start {
-            // No batch at or above the log start remains, so the log restarts empty.
+        if new_end < self.bounds.log_start {
+            // The log start lies inside a removed batch or a gap, so the log restarts empty.
             let start = self.bounds.log_start;
             self.clear_and_restart_at(start, start, now, sets_aside)?;
             return Ok(start);
@@ -198,7 +214,8 @@ impl PartitionLog {
             .segments
             .get(if cut.is_some() { at + 1 } else { at }..)
             .unwrap_or_default();
-        self.publish_truncation(new_end, new_end, kept, removed, cut, now, sets_aside)?;
+        let remainder = Remainder::Prefix { kept, cut };
+        self.publish_truncation(new_end, remainder, removed, now, sets_aside)?;
         Ok(new_end)
     }
 
@@ -237,12 +254,18 @@ impl PartitionLog {
         let removed = Arc::clone(&self.segments);
         let epochs = std::mem::take(&mut self.epochs);
         let log_start = std::mem::replace(&mut self.bounds.log_start, start);
-        self.publish_truncation(base, start, Vec::new(), &removed, None, now, sets_aside)
-            .map_err(|error| {
-                self.epochs = epochs;
-                self.bounds.log_start = log_start;
-                self.report_if_out_of_resources(error)
-            })
+        self.publish_truncation(
+            start,
+            Remainder::Nothing { base },
+            &removed,
+            now,
+            sets_aside,
+        )
+        .map_err(|error| {
+            self.epochs = epochs;
+            self.bounds.log_start = log_start;
+            self.report_if_out_of_resources(error)
+        })
     }
 
     /// If `error` is a lack of disk space, file descriptors or memory, reports it to the data
@@ -310,18 +333,20 @@ impl PartitionLog {
     }
 
     /// Makes a truncation visible to readers, and posts the job that applies it to the files. The
-    /// truncated log ends at `end`. It consists of the `kept` segments and a new active segment
-    /// with the base offset `base`.
+    /// truncated log ends at `end`. It consists of `remainder` and a new active segment.
     fn publish_truncation(
         &mut self,
-        base: Offset,
         end: Offset,
-        kept: Vec<Arc<Segment>>,
+        remainder: Remainder,
         removed: &[Arc<Segment>],
-        mut cut: Option<TruncatedSegment>,
         now: WallMillis,
         sets_aside: bool,
     ) -> Result<(), TruncateError> {
+        let is_restart = matches!(remainder, Remainder::Nothing { .. });
+        let (base, kept, mut cut) = match remainder {
+            Remainder::Prefix { kept, cut } => (end, kept, cut),
+            Remainder::Nothing { base } => (base, Vec::new(), None),
+        };
         if let Some(cut) = &mut cut {
             // The entries are a prefix of a valid index, so they ascend and closing the index
             // cannot fail.
@@ -363,7 +388,7 @@ impl PartitionLog {
         let snapshots = SnapshotTracker::new(&view, &self.producers, end);
         let snapshots = std::mem::replace(&mut self.snapshots, snapshots);
         self.transactions = transactions;
-        self.shared.view.store(Arc::clone(&view));
+        self.shared.publish_view(Arc::clone(&view));
         self.reset_cleaner_after_truncation(end);
         let slot = Arc::new(TruncationResultSlot::default());
         self.phase = WriterPhase::Truncating(Arc::clone(&slot));
@@ -375,6 +400,7 @@ impl PartitionLog {
                 .collect(),
             cut,
             view,
+            is_restart,
             slot,
             delete_after: self.config.retention.file_delete_delay,
             now,
@@ -488,7 +514,7 @@ impl TruncationJob {
         if directory.is_offline() || log.is_closed() {
             return;
         }
-        let producers = files::rebuild_producers(
+        let producers = rebuild_producers(
             &self.view,
             &log.home,
             self.now.min(log.directory.clock.confirmed()),
@@ -554,17 +580,20 @@ impl TruncationJob {
         cut: Option<&TruncatedSegment>,
     ) -> Result<(), Fault> {
         write_ahead::remove_log_entries(directory, log.key)?;
-        if self.view.log_start == self.view.log_end {
-            // The log restarts empty. Delete any old producer snapshot at the new end offset,
-            // because it describes the discarded records.
-            files::remove_snapshot(&log.home, self.view.log_end);
+        if self.is_restart {
+            // The snapshots that the new segment would continue describe the discarded records.
+            let continued = self.view.active_base()..=self.view.log_end;
+            files::remove_snapshots_if(&log.home, |offset| continued.contains(&offset))?;
         }
         directory.journal.sync().map_err(Fault::Sync)?;
         if self.sets_aside {
             self.back_up_truncated_records(directory, &log.home, cut)?;
         }
         for segment in &self.removed {
-            segment.rename_files_to_deleted(&log.home)?;
+            // A snapshot at the new end is still right, and may be the only one.
+            let is_at_end = segment.base() == self.view.log_end;
+            let kept = is_at_end.then_some(FileKind::ProducerSnapshot);
+            segment.rename_files_to_deleted_except(&log.home, kept)?;
         }
         files::remove_snapshots_above(&log.home, self.view.log_end)?;
         if let Some(cut) = cut {

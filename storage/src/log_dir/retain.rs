@@ -20,7 +20,8 @@ use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
 use crate::log::files::{self, RemovedSegment};
 use crate::log::{
-    describe_segment_if_future_dated, expires_at, plan_segment_deletions, report_deleted_segments,
+    LoadedLog, describe_segment_if_future_dated, expires_at, plan_segment_deletions,
+    report_deleted_segments,
 };
 use crate::recovery::{self, LogContext, OpenError};
 use crate::segment::FileKind;
@@ -180,12 +181,8 @@ fn delete_expired_segments(
 ) -> Result<Option<WallMillis>, OpenError> {
     let name = names::log_dir_name(&state.topic, key.partition);
     let context = LogContext::new(directory, key, &name, Arc::clone(config));
-    let found = match recovery::load_segments(&context, state) {
-        Ok(Some(found)) => found,
-        Err(error) if error.damaged_segment_base_offset().is_none() => return Err(error),
-        // The files are damaged or do not match the journal. Have the caller open the log, which
-        // recovers it.
-        _ => return Ok(None),
+    let Some(found) = unless_damaged(recovery::load_segments(&context, state))? else {
+        return Ok(None);
     };
     let view = found.view();
     let reasons = plan_segment_deletions(
@@ -199,6 +196,14 @@ fn delete_expired_segments(
         let shortened = state_after_deletion(state, &view, count);
         if shortened.log_start > state.high_watermark {
             return Ok(None);
+        }
+        let kept = view.segment_end_offset(count - 1)..=view.log_end;
+        let snapshots = files::snapshot_offsets(&context.home).map_err(Fault::from_io_error)?;
+        if !snapshots.iter().any(|offset| kept.contains(offset)) {
+            let Some(loaded) = unless_damaged(recovery::load(&context, state))? else {
+                return Ok(None);
+            };
+            save_producers(directory, &context, &loaded);
         }
         let removed = view.segments.iter().take(count);
         let removed: Vec<_> = removed.map(|segment| RemovedSegment::of(segment)).collect();
@@ -228,6 +233,34 @@ fn delete_expired_segments(
         .update(key, CleanupDelayKind::RetentionTimestamp, |_| holdup);
     let due = expires_at(&config.retention, &view, count)?;
     Ok(Some(due.unwrap_or(WallMillis::MAX)))
+}
+
+/// Returns `None` if the log's files are damaged or do not match the journal. The log must then be
+/// opened, which recovers it.
+fn unless_damaged(
+    loaded: Result<Option<LoadedLog>, OpenError>,
+) -> Result<Option<LoadedLog>, OpenError> {
+    match loaded {
+        Err(error) if error.damaged_segment_base_offset().is_some() => Ok(None),
+        other => other,
+    }
+}
+
+/// Writes a snapshot of the log's producers, which must outlast their records (invariant S13). A
+/// failure does not stop the deletion, because the disk may be full.
+fn save_producers(directory: &Arc<Directory>, context: &LogContext, log: &LoadedLog) {
+    if log.producers.is_empty() {
+        return;
+    }
+    let home = &context.home;
+    let written = files::write_snapshot(home, &log.view(), &log.producers.encode());
+    let synced = written.and_then(|()| {
+        let synced = home.fs.sync_dir(&home.dir);
+        synced.map_err(Fault::from_sync_dir_error)
+    });
+    if let Err(fault) = synced {
+        directory.handle_fault(fault);
+    }
 }
 
 /// The log's state after its first `count` segments are deleted. If no segment remains, the log is

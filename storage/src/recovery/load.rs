@@ -14,6 +14,7 @@ use super::{
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode};
 use crate::index::{INDEX_BYTES_MAX, IndexEntry, OffsetEntry, SegmentIndex};
+use crate::log::rebuild::rebuild_producers;
 use crate::log::{ActiveSegmentState, Transactions, add_batch_to_index, files, index_limits};
 use crate::producer_state::ProducerStates;
 use crate::segment::checked::VerifyingBatchReader;
@@ -60,7 +61,7 @@ pub(crate) fn load(context: &LogContext, state: &LogState) -> Result<Option<Load
     checksums
         .remove_entries_from_memory(gone)
         .map_err(Fault::from_io_error)?;
-    let rebuilt = files::rebuild_producers(
+    let rebuilt = rebuild_producers(
         &found.view(),
         &context.home,
         context.expiry,

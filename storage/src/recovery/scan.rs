@@ -12,6 +12,7 @@ use super::{
 use crate::batch::{BatchHeader, CheckError, LogOrder};
 use crate::epoch_cache::EpochCache;
 use crate::fs::{File, OpenMode};
+use crate::log::rebuild::rebuild_producers;
 use crate::log::{ActiveSegmentState, LoadedLog, Transactions, add_batch_to_index, aside, files};
 use crate::producer_state::ProducerStates;
 use crate::segment::linked::{self, HardLinkStatus};
@@ -65,9 +66,9 @@ pub(super) fn recover(context: &LogContext, state: &LogState) -> Result<Recovere
         .into());
     }
     context.mark_in_doubt_if(outcome.may_have_lost_tail(state, &listing))?;
-    if outcome.log_end < state.log_start {
-        // The log was emptied and restarted at a higher offset, and a crash left the old segments
-        // behind. Drop all of them now.
+    if outcome.log_end < state.log_start || outcome.precedes_restart(state, &listing) {
+        // The log was emptied and restarted, and a crash left the old segments behind. Drop all of
+        // them now.
         outcome.discard_all_segments(&listing);
         outcome.log_end = state.log_start;
     }
@@ -333,6 +334,17 @@ impl ScannedLog {
         })
     }
 
+    /// Whether the log was restarted at its own end, so that its old segments must not supply
+    /// producers. A log that retention has emptied differs in that it keeps its last leader epoch,
+    /// and one that was truncated to its start in that it has a snapshot there.
+    fn precedes_restart(&self, state: &LogState, listing: &LogFileListing) -> bool {
+        let has_old_segment = listing.bases.first().is_some_and(|it| *it < self.log_end);
+        has_old_segment
+            && self.log_end == state.log_start
+            && state.last_epoch.is_none()
+            && !listing.has_file(self.log_end, FileKind::ProducerSnapshot)
+    }
+
     fn discard_all_segments(&mut self, listing: &LogFileListing) {
         self.trusted.clear();
         self.scanned.clear();
@@ -496,7 +508,7 @@ fn finish_recovery(
     files::remove_snapshots_above(home, log_end)?;
     if !skips_index_and_snapshot {
         let expiry = context.config.producers.expiry;
-        let mut rebuilt = files::rebuild_producers(&view, home, context.expiry, expiry)?;
+        let mut rebuilt = rebuild_producers(&view, home, context.expiry, expiry)?;
         // Drop expired producers first. Otherwise, loading the new snapshot could make them count
         // as recently active.
         rebuilt.producers.expire(context.expiry, expiry);

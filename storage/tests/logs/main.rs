@@ -28,6 +28,7 @@ mod future;
 mod import;
 mod model;
 mod open_files;
+mod producers;
 mod recovery;
 mod rename;
 mod retention;
