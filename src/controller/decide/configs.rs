@@ -280,9 +280,9 @@ fn alter_resource_configs(
     Ok(facts)
 }
 
-/// Refuses to make a partition wait for the disk while it waits for an election. The controller
-/// would take a crashed replica's log for synced, and elect it without hearing from the replicas
-/// that have the rest.
+/// Refuses to make a partition wait for the disk while it has no leader, or has replicas outside the
+/// ISR that could be elected. The controller would take a crashed replica's log for synced, and
+/// elect it without hearing from the replicas that have the rest.
 fn check_no_election_trusts_unsynced_logs(
     settings: &Settings,
     image: &MetadataImage,
@@ -298,17 +298,37 @@ fn check_no_election_trusts_unsynced_logs(
     for topic in topics {
         for (index, partition) in topic.partitions() {
             let is_flushed_in = |image| settings.flushes_on_ack(image, topic, partition);
-            let awaits_election = partition.leader.is_none() && partition.replicas.len() > 1;
-            if awaits_election && !is_flushed_in(image) && is_flushed_in(&after) {
-                return Err(AlterConfigsError::Conflict(format!(
-                    "{}-{index} has no leader, and with this setting its election would trust records that were never synced. \
-                     Repeat the change when it has a leader; `ottla partition elect` shows what it waits for.",
-                    topic.name()
-                )));
+            if let Some(obstacle) = obstacle_to_flush_on_ack(partition)
+                && !is_flushed_in(image)
+                && is_flushed_in(&after)
+            {
+                let message = format!("{}-{index} {obstacle}", topic.name());
+                return Err(AlterConfigsError::Conflict(message));
             }
         }
     }
     Ok(())
+}
+
+/// Why an election in this partition could trust an unsynced log, and when that will be over.
+fn obstacle_to_flush_on_ack(partition: &PartitionImage) -> Option<&'static str> {
+    if partition.replicas.len() == 1 {
+        None
+    } else if partition.leader.is_none() {
+        Some(
+            "has no leader, and with this setting its election would trust records that were never \
+             synced. Repeat the change when it has a leader and min.insync.replicas in sync; \
+             `ottla partition elect` shows what it waits for.",
+        )
+    } else if !partition.elr.is_empty() || !partition.last_known_elr.is_empty() {
+        Some(
+            "has too few replicas in sync, and with this setting its next election could trust \
+             records that were never synced. Repeat the change when min.insync.replicas are in \
+             sync again; `ottla topic describe` shows them.",
+        )
+    } else {
+        None
+    }
 }
 
 /// Whether a topic without its own `cleanup.policy` is compacted. That requires all brokers to

@@ -525,8 +525,8 @@ fn a_partition_cannot_become_durable_while_it_waits_for_an_election() {
     ] {
         let mut world = TestCluster::with_brokers(settings(), 3)
             .with_configured_topic(&[1, 2], &[("min.insync.replicas", "2")]);
-        world.change_broker(2, BrokerState::Fenced);
         if !has_leader {
+            world.change_broker(2, BrokerState::Fenced);
             world.restart(1, false);
         }
         let ops = vec![op_setting_config(key, value)];
@@ -536,6 +536,30 @@ fn a_partition_cannot_become_durable_while_it_waits_for_an_election() {
             alter_topic_configs(&mut world, ops)
         };
         assert_eq!(outcome.is_ok(), is_accepted, "{key}={value}: {outcome:?}");
+    }
+}
+
+/// A replica that had crashed stayed in the ELR, and the setting then made its short log electable.
+#[test]
+fn a_partition_cannot_become_durable_while_a_replica_outside_the_isr_could_be_elected() {
+    for (min_isr, has_crashed, is_accepted) in
+        [("1", false, true), ("2", false, false), ("2", true, false)]
+    {
+        let mut world = TestCluster::with_brokers(settings(), 3)
+            .with_configured_topic(&[1, 2], &[("min.insync.replicas", min_isr)]);
+        world.change_broker(2, BrokerState::Fenced);
+        if has_crashed {
+            world.restart(2, false);
+        }
+        assert_eq!(world.partition("t", 0).leader, Some(broker(1)));
+        let ops = vec![op_setting_config("flush.on.ack", "true")];
+        match alter_topic_configs(&mut world, ops) {
+            Ok(()) => assert!(is_accepted, "{min_isr} {has_crashed}"),
+            Err(error) => {
+                assert!(!is_accepted, "{error}");
+                assert!(error.to_string().contains("Repeat the change when"));
+            }
+        }
     }
 }
 
