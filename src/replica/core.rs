@@ -8,6 +8,7 @@ pub(crate) mod high_watermark;
 pub(crate) mod isr;
 pub(crate) mod judge;
 pub(crate) mod leader;
+mod new_copy;
 pub(crate) mod partition;
 pub(crate) mod policy;
 pub(crate) mod progress;

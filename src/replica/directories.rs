@@ -13,7 +13,7 @@
 //!   If opening fails, the replica must request it again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 use std::sync::{Arc, MutexGuard, Weak, mpsc};
 use std::time::Duration;
 
@@ -42,6 +42,9 @@ pub(crate) struct Directories {
     /// not have yet.
     requested: Mutex<BTreeMap<ReplicaKey, DirectoryId>>,
     hanging: Mutex<BTreeSet<DirectoryId>>,
+    /// The directories whose leaders give way. The flag spares each append the lock.
+    giving_way: Mutex<BTreeSet<DirectoryId>>,
+    is_any_giving_way: AtomicBool,
     cordoned: Mutex<Vec<DirectoryId>>,
     /// A cache of empty `LogView`s by leader epoch, shared by the partitions that have never been
     /// written to.
@@ -123,6 +126,8 @@ impl Directories {
             planned: Mutex::default(),
             requested: Mutex::default(),
             hanging: Mutex::default(),
+            giving_way: Mutex::default(),
+            is_any_giving_way: AtomicBool::new(false),
             cordoned: Mutex::default(),
             unwritten: Mutex::default(),
             damaged: DamagedReplicas::default(),
@@ -183,6 +188,20 @@ impl Directories {
         let changed = known.symmetric_difference(&now).copied().collect();
         *known = now;
         changed
+    }
+
+    /// Whether the leaders in the directory that `home` returns give way.
+    pub(crate) fn is_giving_way(&self, home: impl FnOnce() -> Option<DirectoryId>) -> bool {
+        self.is_any_giving_way.load(Ordering::Acquire)
+            && home().is_some_and(|id| self.giving_way.lock().contains(&id))
+    }
+
+    /// Replaces the set of directories whose leaders give way, and returns the previous set.
+    pub(crate) fn replace_giving_way(&self, dirs: BTreeSet<DirectoryId>) -> BTreeSet<DirectoryId> {
+        let mut known = self.giving_way.lock();
+        self.is_any_giving_way
+            .store(!dirs.is_empty(), Ordering::Release);
+        std::mem::replace(&mut known, dirs)
     }
 
     pub(crate) fn cordoned(&self) -> Vec<DirectoryId> {

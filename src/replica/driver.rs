@@ -49,6 +49,7 @@ use super::{OpenFailure, OpenedLog, Replica};
 mod append;
 mod flush;
 mod follow;
+mod giving_way;
 mod log;
 mod mirror;
 mod periodic_work;
@@ -62,6 +63,7 @@ use append::PendingAppend;
 use log::{Log, LogActionOnStop, log_bounds};
 use waiting::WaitingRequests;
 
+pub(crate) use giving_way::WaitGuard;
 pub(crate) use log::{CloseGuard, LogSender};
 pub(crate) use remove::evict_log;
 pub(crate) use repair::RepairRequest;
@@ -104,6 +106,11 @@ pub(crate) enum Event {
     IsrAnswered(PartitionEpoch, IsrAnswer),
     /// As of this metadata version, the follower is not allowed in the ISR.
     FollowerGone(BrokerId, ImageVersion),
+    /// The directories whose leaders give way have changed. The driver drops the guard once the
+    /// followers have what this leader has acknowledged alone.
+    GiveWay(WaitGuard),
+    /// See [`effect::Event::Deposed`].
+    Deposed(Option<LeaderEpoch>),
     /// It is time for periodic work.
     Chore(Chore),
     /// The partition's settings have changed.
@@ -190,6 +197,8 @@ pub(crate) struct Driver {
     waiting: WaitingRequests,
     /// The writes that wait for a handover. They arrived before those in `waiting`.
     held: Option<Box<WaitingRequests>>,
+    /// Keeps the broker from giving way, while the followers lack acknowledged records.
+    giving_way: Option<WaitGuard>,
     turn: TurnState,
     /// The replica's role state in the view that was last published to readers.
     published_state: Option<RoleState>,
@@ -249,10 +258,11 @@ impl combining::Writer<Event> for Driver {
         self.append_pending_batches(now);
         self.resume_tiered_work(now);
         self.handle_damage(now);
-        self.flush_if_durable(now);
+        self.request_due_flush(now);
         self.report_producer_count();
         self.publish_view();
         self.send_pending_answers();
+        self.finish_giving_way();
         self.release_held_writes(now);
         self.queue_resume_if_unblocked();
         self.publish_write_progress(now);
@@ -290,6 +300,7 @@ impl Driver {
             next_ticket: 0,
             waiting: WaitingRequests::default(),
             held: None,
+            giving_way: None,
             turn: TurnState::default(),
             published_state: None,
             published_bounds: (Offset::ZERO, Offset::ZERO),
@@ -355,6 +366,14 @@ impl Driver {
             ),
             Event::FollowerGone(id, since) => {
                 self.run_state_machine(now, effect::Event::FollowerGone(id, since));
+            }
+            Event::GiveWay(guard) => {
+                self.giving_way = Some(guard);
+                self.check_giving_way(now);
+            }
+            Event::Deposed(leader_epoch) => {
+                self.turn.is_changed = true;
+                self.run_state_machine(now, effect::Event::Deposed(leader_epoch));
             }
             Event::Chore(chore) => self.run_periodic_work(now, chore),
             Event::Configure(config) => self.configure(now, config),
@@ -563,6 +582,9 @@ impl Driver {
 
     fn assign_role(&mut self, now: MonoMillis, role: AssignedRole) {
         self.first_batches.lock().on_failure(now);
+        if matches!(role, AssignedRole::Follow(_)) {
+            self.refuse_waiting_requests();
+        }
         match &self.log {
             Log::Open(_) | Log::Unwritten(_) | Log::Creating => {
                 self.pending_role = Some(role);

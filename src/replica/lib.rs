@@ -51,7 +51,7 @@ use ottla_storage::log::PartitionLog;
 use ottla_storage::producer_state::ProducerEntry;
 use ottla_storage::time::MonoMillis;
 use ottla_storage::validate::Policy;
-use ottla_storage::{Clock, DirectoryId, LogEvent, Offset};
+use ottla_storage::{Clock, DirectoryId, LeaderEpoch, LogEvent, Offset};
 use ottla_telemetry::traffic::ReplicaTraffic;
 
 use combining::{Combining, Limits};
@@ -60,7 +60,7 @@ use core::first_batch::FirstBatchCheck;
 use core::judge::WholeLogRemoval;
 use core::partition::Partition;
 use directories::Directories;
-use driver::{AssignedRole, CloseGuard, Driver, Event};
+use driver::{AssignedRole, CloseGuard, Driver, Event, WaitGuard};
 use following::FromLeader;
 use isr_change::IsrAnswer;
 use last_fetches::LastFetches;
@@ -141,6 +141,9 @@ pub struct Replica {
     is_in_doubt: AtomicBool,
     /// Whether the topic was deleted but is kept for a restore, so that its log must stay on disk.
     is_kept: AtomicBool,
+    /// Whether the replica is offline, deleted or shut down. The view of a deposed leader refuses
+    /// requests too, but only for a while.
+    has_stopped: AtomicBool,
 }
 
 impl Replica {
@@ -193,6 +196,7 @@ impl Replica {
                 damage_state: Mutex::default(),
                 is_in_doubt: AtomicBool::new(false),
                 is_kept: AtomicBool::new(false),
+                has_stopped: AtomicBool::new(false),
             }
         })
     }
@@ -350,12 +354,23 @@ impl Replica {
         }
     }
 
-    /// Queues the controller's answer to an ISR proposal for the replica worker. The answer is not
-    /// processed here, because the caller runs on the Raft quorum's thread, which must not be
-    /// delayed.
+    /// Queues the controller's answer to an ISR proposal for the replica worker.
     pub(crate) fn queue_isr_answer(&self, proposed_at: PartitionEpoch, answer: IsrAnswer) {
-        self.lock.complete(Event::IsrAnswered(proposed_at, answer));
-        self.queue_for_worker();
+        self.post_event_for_worker(Event::IsrAnswered(proposed_at, answer));
+    }
+
+    /// Tells a leader that the directories whose leaders give way have changed.
+    pub(crate) fn give_way(&self, guard: &WaitGuard) {
+        if matches!(**self.view(), View::Led(_)) {
+            self.post_event_for_worker(Event::GiveWay(guard.clone()));
+        }
+    }
+
+    /// Reports that this broker's leadership has ended with `leader_epoch`, although the metadata do
+    /// not show that yet. Until a later epoch, the replica then answers as a former leader does.
+    /// `None` withdraws the report.
+    pub fn set_deposed(&self, leader_epoch: Option<LeaderEpoch>) {
+        self.post_event_for_worker(Event::Deposed(leader_epoch));
     }
 
     /// Tells a leader that the follower is no longer allowed in the ISR, for example because it was
@@ -451,10 +466,7 @@ impl Replica {
     /// acknowledges records without flushing them.
     pub async fn unflushed_offsets(&self) -> Option<Range<Offset>> {
         let (to, offsets) = tokio::sync::oneshot::channel();
-        // The caller runs on the quorum's thread, which must not process the partition's other
-        // events.
-        self.lock.complete(Event::Unflushed(to));
-        self.queue_for_worker();
+        self.post_event_for_worker(Event::Unflushed(to));
         offsets.await.ok().flatten()
     }
 
@@ -481,6 +493,13 @@ impl Replica {
         if self.lock.run_completions() {
             self.queue_for_worker();
         }
+    }
+
+    /// Queues an event and leaves it to the replica worker. This is for callers on the quorum's
+    /// thread, which must not be delayed by the partition's other events.
+    fn post_event_for_worker(&self, event: Event) {
+        self.lock.complete(event);
+        self.queue_for_worker();
     }
 
     fn queue_for_worker(&self) {

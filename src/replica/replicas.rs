@@ -24,7 +24,7 @@ use ottla_storage::{Clock, DirectoryEvent, DirectoryId, LogEvent, LogEvents};
 use ottla_telemetry::counters::Counters;
 use tokio::sync::Notify;
 
-use super::core::effect::{FollowerMetadata, LeaderMetadata};
+use super::core::effect::{FollowerMetadata, IsrMembership, LeaderMetadata};
 use super::core::judge::WholeLogRemoval;
 use super::directories::{Directories, log_key, replica_key};
 use super::directory_moves::DirectoryMoves;
@@ -287,6 +287,23 @@ impl Replicas {
         changed
     }
 
+    /// Makes the leaders in `dirs` give way, and no others: they answer `acks=1` only for records
+    /// that their in-sync followers have. The result completes once those followers also have what
+    /// was acknowledged before.
+    pub fn give_way(&self, dirs: &BTreeSet<DirectoryId>) -> impl Future<Output = ()> + use<> {
+        let before = self.directories.replace_giving_way(dirs.clone());
+        let is_concerned = |home| dirs.contains(&home) || before.contains(&home);
+        let (guard, mut guards) = tokio::sync::mpsc::channel(1);
+        for replica in self.all() {
+            if replica.directory().is_some_and(is_concerned) {
+                replica.give_way(&guard);
+            }
+        }
+        async move {
+            guards.recv().await;
+        }
+    }
+
     /// Waits until a directory fails. Returns at once if a directory has failed since the previous
     /// call. Used by the task that reports failures to the controller.
     pub async fn directory_lost(&self) {
@@ -395,6 +412,7 @@ impl Replicas {
             unclean_epoch: partition.unclean_epoch,
             is_recovering: partition.recovery_state == RecoveryState::Recovering,
             is_replaced: assigned == DIRECTORY_DAMAGED && partition.leader.is_some(),
+            membership: isr_membership(partition, self.me),
         }));
         self.send_to_fetchers(match partition.leader {
             Some(leader) => FetchOrder::Follow {
@@ -649,6 +667,16 @@ pub struct PartitionChange<'a> {
 fn directory_of(partition: &PartitionImage, broker: BrokerId) -> DirectoryId {
     let named = partition.directory_of(broker);
     named.unwrap_or(DIRECTORY_UNASSIGNED)
+}
+
+fn isr_membership(partition: &PartitionImage, broker: BrokerId) -> IsrMembership {
+    if partition.isr.contains(&broker) {
+        IsrMembership::InSync
+    } else if partition.adding_replicas.contains(&broker) {
+        IsrMembership::Adding
+    } else {
+        IsrMembership::OutOfSync
+    }
 }
 
 fn leadership_from_metadata(partition: &PartitionImage) -> LeaderMetadata {

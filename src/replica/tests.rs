@@ -36,7 +36,9 @@ mod directory_moves;
 mod duplicates;
 mod first_batches;
 mod flushes;
+mod giving_way;
 mod handovers;
+mod new_copies;
 
 /// Records the result of each request as text.
 #[derive(Debug, Default)]
@@ -239,7 +241,16 @@ impl TestBroker {
         replicas: &[BrokerId],
         isr: &[BrokerId],
     ) {
-        let partition = PartitionImage {
+        self.apply_partition(key, &self.partition_image(leader, replicas, isr));
+    }
+
+    fn partition_image(
+        &self,
+        leader: Option<BrokerId>,
+        replicas: &[BrokerId],
+        isr: &[BrokerId],
+    ) -> PartitionImage {
+        PartitionImage {
             replicas: replicas.to_vec(),
             directories: vec![self.dir.id(); replicas.len()],
             isr: isr.to_vec(),
@@ -253,11 +264,14 @@ impl TestBroker {
             recovery_state: RecoveryState::Recovered,
             unclean_epoch: None,
             is_handing_over: self.is_handing_over,
-        };
+        }
+    }
+
+    fn apply_partition(&self, key: ReplicaKey, partition: &PartitionImage) {
         self.replicas.apply(vec![PartitionChange {
             key,
             topic: &Arc::from("t"),
-            partition: &partition,
+            partition,
             config: &self.topic_config(),
         }]);
     }

@@ -47,11 +47,12 @@ pub struct Followed {
     pub high_watermark: Offset,
     /// Whether the follower may now fetch from its log end. The log must be ready for appends. With
     /// `flush.on.ack` it must also be flushed, because the leader takes a fetch as an
-    /// acknowledgement of all records below the fetch offset.
+    /// acknowledgement of all records below the fetch offset. So must a new copy that has just
+    /// caught up (invariant R15).
     pub is_fetchable: bool,
-    /// Set if an unfinished flush is the only reason why `is_fetchable` is false. The value is the
-    /// offset up to which the log is already flushed. The log can accept further records during the
-    /// flush.
+    /// Set if `flush.on.ack` and an unfinished flush are the only reason why `is_fetchable` is
+    /// false. The value is the offset up to which the log is already flushed. The log can accept
+    /// further records during the flush.
     pub flushing_from: Option<Offset>,
     /// The log start offset to report to the leader. While the follower restores records that it
     /// deleted too early, it reports a higher offset than its actual log start. The leader then

@@ -23,8 +23,8 @@ pub enum Acks {
     /// `acks=0`: the request completes as soon as the batch has been appended or refused.
     None,
     /// `acks=1`: the request completes when the leader has appended the batch and, with
-    /// `flush.on.ack`, flushed it. During a planned change of leader, it may also wait for the
-    /// followers.
+    /// `flush.on.ack`, flushed it. While the leader is about to be replaced, it may also wait for
+    /// the followers.
     Leader,
     /// `acks=all`: the request completes when every member of the ISR has the batch.
     All,
@@ -73,6 +73,16 @@ pub(crate) struct FollowerMetadata {
     /// Whether the controller has marked this replica as damaged, and another replica is the
     /// leader. If so, this replica cannot be elected.
     pub(crate) is_replaced: bool,
+    pub(crate) membership: IsrMembership,
+}
+
+/// Whether a follower is in the ISR.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum IsrMembership {
+    InSync,
+    OutOfSync,
+    /// The follower is out of sync, and a reassignment is adding it.
+    Adding,
 }
 
 /// A follower's fetch request, as the leader sees it. By fetching at `offset`, the follower
@@ -159,6 +169,12 @@ pub(crate) enum Event {
     /// As of this metadata version, the follower is not allowed in the ISR. Only a later fetch can
     /// make it eligible again.
     FollowerGone(BrokerId, ImageVersion),
+    /// The broker starts or stops giving way: it expects this leader to be replaced without a
+    /// handover.
+    GiveWay(bool),
+    /// The leader epochs up to this one have ended, although the metadata do not show that yet.
+    /// `None` withdraws an earlier report.
+    Deposed(Option<LeaderEpoch>),
     /// It is time to look for followers that lag.
     CheckIsr,
     /// The controller has answered the ISR change that this leader proposed at `partition_epoch`.
@@ -167,11 +183,12 @@ pub(crate) enum Event {
         answer: IsrAnswer,
     },
     /// This follower has received a fetch response. The driver has already tried to append its
-    /// records, and `bounds` shows the result.
+    /// records. `bounds` and the log's `last_epoch` show the result.
     Replicated {
         leader_epoch: LeaderEpoch,
         state: LeaderState,
         bounds: LogBounds,
+        last_epoch: Option<LeaderEpoch>,
     },
     /// The leader reports that this follower's log has diverged. In the leader's log, `epoch` ends
     /// at the offset `end`. `own` is the follower's largest epoch that does not exceed `epoch`,

@@ -9,28 +9,56 @@
 
 use ottla_storage::ids::{LeaderEpoch, Offset};
 
-use super::effect::{Effect, Effects, FollowerMetadata, LeaderState, LogBounds};
+use super::effect::{Effect, Effects, FollowerMetadata, IsrMembership, LeaderState, LogBounds};
 use super::high_watermark::HighWatermark;
 use super::judge::Removal;
+use super::new_copy::NewCopy;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Follower {
     following: FollowerMetadata,
     bounds: LogBounds,
     high_watermark: Offset,
+    new_copy: Option<NewCopy>,
 }
 
 impl Follower {
+    /// `is_new_copy` says whether this replica was still a new copy in its previous leader epoch.
     pub(crate) fn new(
         following: FollowerMetadata,
         bounds: LogBounds,
         high_watermark: Offset,
+        is_new_copy: bool,
     ) -> Self {
-        Self {
+        let mut follower = Self {
             following,
             bounds,
             high_watermark: HighWatermark::clamped_to_log(high_watermark, &bounds).offset(),
+            new_copy: is_new_copy.then(NewCopy::default),
+        };
+        follower.apply_membership();
+        follower
+    }
+
+    /// A replica outside the ISR is a new copy if a reassignment adds it, or if it has never had a
+    /// record, as on a replaced disk.
+    fn apply_membership(&mut self) {
+        match self.following.membership {
+            IsrMembership::InSync => self.new_copy = None,
+            IsrMembership::OutOfSync if self.bounds.end > Offset::ZERO => {}
+            IsrMembership::OutOfSync | IsrMembership::Adding => {
+                self.new_copy.get_or_insert_default();
+            }
         }
+    }
+
+    pub(crate) fn is_new_copy(&self) -> bool {
+        self.new_copy.is_some()
+    }
+
+    /// Whether this is a new copy that must sync its log before it fetches again (invariant R15).
+    pub(crate) fn must_sync(&self) -> bool {
+        self.new_copy.is_some_and(|it| it.must_sync(self.bounds))
     }
 
     pub(crate) fn metadata(&self) -> FollowerMetadata {
@@ -45,14 +73,19 @@ impl Follower {
     /// epoch is ignored.
     pub(crate) fn update_metadata(&mut self, following: FollowerMetadata) {
         debug_assert_eq!(following.leader_epoch, self.following.leader_epoch);
-        if following.partition_epoch >= self.following.partition_epoch {
-            self.following = following;
+        if following.partition_epoch < self.following.partition_epoch {
+            return;
+        }
+        let before = std::mem::replace(&mut self.following, following);
+        if before.membership != following.membership {
+            self.apply_membership();
         }
     }
 
     pub(crate) fn on_bounds_changed(&mut self, bounds: LogBounds) {
         self.bounds = bounds;
         self.set_clamped_high_watermark(self.high_watermark);
+        self.new_copy.take_if(|it| it.is_finished(bounds));
     }
 
     fn set_clamped_high_watermark(&mut self, high_watermark: Offset) {
@@ -66,11 +99,16 @@ impl Follower {
         leader_epoch: LeaderEpoch,
         state: LeaderState,
         bounds: LogBounds,
+        last_epoch: Option<LeaderEpoch>,
         effects: &mut Effects,
     ) {
         self.bounds = bounds;
         if leader_epoch != self.following.leader_epoch {
             return;
+        }
+        if let Some(new_copy) = &mut self.new_copy {
+            new_copy.leader_high_watermark = state.high_watermark;
+            new_copy.has_current_epoch = last_epoch == Some(leader_epoch);
         }
         self.set_clamped_high_watermark(state.high_watermark);
         if state.log_start.min(self.high_watermark) > bounds.start {

@@ -15,7 +15,9 @@
 //!   the leader has deleted, or its election would bring them back.
 //! - Invariant R14: the leader grants a handover only when the followers have every record that it
 //!   has acknowledged. See [`handover`].
+//! - Invariant N1: a leader that gives way acknowledges nothing alone. See [`giving_way`].
 
+mod giving_way;
 mod handover;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,8 +106,11 @@ pub(crate) struct Leader {
     /// during a handover. The followers must reach this offset before the leadership is handed
     /// over.
     acks_one_end: Offset,
+    /// While this leader gives way, the value that `acks_one_end` had when it began to.
+    giving_way_from: Option<Offset>,
     awaiting_high_watermark: PendingRequests,
-    awaiting_flush: PendingRequests,
+    /// The `acks=1` writes that wait for a flush, or for the followers of a leader that gives way.
+    awaiting_acks_one: PendingRequests,
     awaiting_log_start: PendingRequests,
 }
 
@@ -140,8 +145,9 @@ impl Leader {
                 .is_handing_over
                 .then(|| Handover::of_new_leader(now)),
             acks_one_end: Offset::ZERO,
+            giving_way_from: None,
             awaiting_high_watermark: PendingRequests::default(),
-            awaiting_flush: PendingRequests::default(),
+            awaiting_acks_one: PendingRequests::default(),
             awaiting_log_start: PendingRequests::default(),
         }
     }
@@ -163,6 +169,7 @@ impl Leader {
         let mut next = Self::new(now, self.me, leadership, bounds, high_watermark);
         next.handover = self.handover;
         next.acks_one_end = self.acks_one_end.min(bounds.end);
+        next.giving_way_from = self.giving_way_from;
         // Keep the followers' progress only if the new epoch directly follows the old epoch. During
         // an epoch that this broker has missed, a follower may have truncated its log.
         let is_next = self.epoch.next() == Some(next.epoch);
@@ -178,7 +185,7 @@ impl Leader {
             || self.followers.keys().ne(next.followers.keys());
         if is_next && has_moved {
             next.awaiting_high_watermark = std::mem::take(&mut self.awaiting_high_watermark);
-            next.awaiting_flush = std::mem::take(&mut self.awaiting_flush);
+            next.awaiting_acks_one = std::mem::take(&mut self.awaiting_acks_one);
         }
         next
     }
@@ -290,7 +297,7 @@ impl Leader {
         };
         let waiting = [
             &self.awaiting_high_watermark,
-            &self.awaiting_flush,
+            &self.awaiting_acks_one,
             &self.awaiting_log_start,
         ];
         self.high_watermark() < self.bounds.end
@@ -485,9 +492,10 @@ impl Leader {
         if acks == Acks::Leader {
             self.acks_one_end = self.acks_one_end.max(end);
         }
+        let delays_acks_one = settings.flush_on_ack || self.is_giving_way();
         match acks {
             Acks::All => self.awaiting_high_watermark.add(end, ticket, deadline),
-            Acks::Leader if settings.flush_on_ack => self.awaiting_flush.add(end, ticket, deadline),
+            Acks::Leader if delays_acks_one => self.awaiting_acks_one.add(end, ticket, deadline),
             Acks::None | Acks::Leader => {
                 effects.push(Effect::Answer {
                     ticket,
@@ -575,7 +583,7 @@ impl Leader {
     pub(crate) fn time_out_requests(&mut self, now: MonoMillis, effects: &mut Effects) {
         for waiting in [
             &mut self.awaiting_high_watermark,
-            &mut self.awaiting_flush,
+            &mut self.awaiting_acks_one,
             &mut self.awaiting_log_start,
         ] {
             waiting.time_out_requests(now, effects);
@@ -587,7 +595,7 @@ impl Leader {
     pub(crate) fn refuse_pending_requests(&mut self, refusal: Refusal, effects: &mut Effects) {
         for waiting in [
             &mut self.awaiting_high_watermark,
-            &mut self.awaiting_flush,
+            &mut self.awaiting_acks_one,
             &mut self.awaiting_log_start,
         ] {
             waiting.complete_requests(Offset::MAX, RequestOutcome::Refused(refusal), effects);
@@ -610,8 +618,9 @@ impl Leader {
             RequestOutcome::Done,
             effects,
         );
-        self.awaiting_flush
-            .complete_requests(own.end, RequestOutcome::Done, effects);
+        let acks_one_limit = own.end.min(self.acks_one_limit());
+        self.awaiting_acks_one
+            .complete_requests(acks_one_limit, RequestOutcome::Done, effects);
         // A `DeleteRecords` request completes once the followers have advanced their log start
         // offsets too. It waits for the followers in the committed or proposed ISR, and for any
         // other follower that is eligible for the ISR and has fetched.

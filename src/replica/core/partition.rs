@@ -80,6 +80,9 @@ pub(crate) struct Partition {
     /// are tiered.
     remote_log: Option<Box<RemoteLogRestrictions>>,
     role: Role,
+    /// The last leader epoch of this broker that is known to have ended. It matters only until the
+    /// metadata show that too.
+    deposed_in: Option<LeaderEpoch>,
 }
 
 impl Partition {
@@ -89,6 +92,7 @@ impl Partition {
             settings,
             remote_log: None,
             role: Role::Unassigned,
+            deposed_in: None,
         }
     }
 
@@ -155,6 +159,32 @@ impl Partition {
         matches!(&self.role, Role::Leader(leader) if leader.is_draining(now))
     }
 
+    /// Whether this replica leads, and gives way.
+    pub(crate) fn is_giving_way(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.is_giving_way())
+    }
+
+    /// See [`Leader::waits_to_give_way`].
+    pub(crate) fn waits_to_give_way(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.waits_to_give_way())
+    }
+
+    /// Whether this broker's leadership in `leader_epoch` is known to have ended.
+    pub(crate) fn is_deposed_in(&self, leader_epoch: LeaderEpoch) -> bool {
+        Some(leader_epoch) <= self.deposed_in
+    }
+
+    /// Whether this replica leads according to its metadata, but knows that it has been replaced.
+    pub(crate) fn is_deposed(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if self.is_deposed_in(leader.epoch()))
+    }
+
+    /// Whether this replica is a new copy that must sync its log before it fetches again. With
+    /// `flush.on.ack` it need not pause, because it acknowledges only flushed records.
+    pub(crate) fn awaits_first_sync(&self) -> bool {
+        !self.settings.flush_on_ack && self.follower().is_some_and(Follower::must_sync)
+    }
+
     /// Whether this replica leads, and `fetch` reports less progress than is already recorded for
     /// its follower.
     pub(crate) fn would_lower_progress(&self, fetch: &FollowerFetch) -> bool {
@@ -210,6 +240,10 @@ impl Partition {
             Event::FollowerGone(follower, since) => self.with_leader(|leader| {
                 leader.mark_follower_ineligible(now, follower, since, settings, effects);
             }),
+            Event::GiveWay(is_giving_way) => self.with_leader(|leader| {
+                leader.set_giving_way(is_giving_way, settings, effects);
+            }),
+            Event::Deposed(leader_epoch) => self.depose(leader_epoch, effects),
             Event::CheckIsr => {
                 self.with_leader(|leader| {
                     leader.maybe_shrink_isr(now, settings, effects);
@@ -230,8 +264,9 @@ impl Partition {
                 leader_epoch,
                 state,
                 bounds,
+                last_epoch,
             } => self.with_follower(|follower| {
-                follower.on_replicated(leader_epoch, state, bounds, effects);
+                follower.on_replicated(leader_epoch, state, bounds, last_epoch, effects);
             }),
             Event::Diverged {
                 leader_epoch,
@@ -399,8 +434,16 @@ impl Partition {
                 leader.high_watermark()
             }
         };
-        let follower = Follower::new(following, bounds, known);
+        let is_new_copy = self.follower().is_some_and(Follower::is_new_copy);
+        let follower = Follower::new(following, bounds, known, is_new_copy);
         self.role = Role::Follower(follower);
+    }
+
+    fn depose(&mut self, leader_epoch: Option<LeaderEpoch>, effects: &mut Effects) {
+        self.deposed_in = leader_epoch;
+        if self.is_deposed() {
+            self.with_leader(|leader| leader.refuse_pending_requests(Refusal::NotLeader, effects));
+        }
     }
 
     fn stop_permanently(&mut self, refusal: Refusal, effects: &mut Effects) {
@@ -459,9 +502,10 @@ impl Partition {
         ticket: RequestTicket,
         effects: &mut Effects,
     ) -> Option<&mut Leader> {
+        let is_deposed = self.is_deposed();
         let refusal = match &mut self.role {
-            Role::Leader(leader) => return Some(leader),
-            Role::Unassigned | Role::Follower(_) => Refusal::NotLeader,
+            Role::Leader(leader) if !is_deposed => return Some(leader),
+            Role::Leader(_) | Role::Unassigned | Role::Follower(_) => Refusal::NotLeader,
             Role::Ended(refusal) => *refusal,
         };
         effects.push(Effect::Answer {

@@ -248,7 +248,7 @@ impl<C: Fn() -> bool> Mover<C> {
 
     /// Whether the replica is neither deleted nor offline, and the node is not shutting down.
     fn is_replica_in_service(&self, replica: &Replica) -> bool {
-        !self.moves().is_shutting_down() && !matches!(**replica.view(), View::Refused(_))
+        !self.moves().is_shutting_down() && !replica.has_stopped.load(Ordering::Acquire)
     }
 
     /// Replaces the log with its copy. On every path, the replica receives either a reopened log or

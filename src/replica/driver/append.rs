@@ -157,6 +157,7 @@ impl Driver {
                 }
             }
             let log_start = log.log_start();
+            self.check_giving_way(now);
             self.on_bounds_changed(now);
             for append in rest.iter_mut().take(count) {
                 self.handle_append_result(now, append, log_start);

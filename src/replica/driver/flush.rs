@@ -1,4 +1,4 @@
-//! Flushes the log of a partition with `flush.on.ack`.
+//! Flushes the log of a partition with `flush.on.ack`, and of a new copy that has caught up.
 //!
 //! Only the log knows whether a flush is pending. The driver asks for one after every turn that
 //! leaves something unflushed, and the log merges these requests. So no order of events can leave
@@ -7,12 +7,16 @@
 use std::ops::Range;
 
 use ottla_storage::Offset;
+use ottla_storage::log::PartitionLog;
 use ottla_storage::time::MonoMillis;
 
 use super::{Driver, Log};
 
 impl Driver {
-    pub(super) fn flush_if_durable(&mut self, now: MonoMillis) {
+    pub(super) fn request_due_flush(&mut self, now: MonoMillis) {
+        if self.core.awaits_first_sync() {
+            self.with_log(PartitionLog::request_sync);
+        }
         let log = match &mut self.log {
             Log::Open(log) if self.config.settings.flush_on_ack => log,
             _ => {

@@ -71,6 +71,7 @@ impl Driver {
                     result = appended.map(|appended| appended.bytes);
                 }
                 let bounds = log_bounds(log);
+                let last_epoch = log.view().last_epoch();
                 let is_back = |refetch: &mut TailRefetchState| {
                     bounds.end >= damage_state.former_end
                         || (!refetch.was_aligned && bounds.end >= state.high_watermark)
@@ -86,6 +87,7 @@ impl Driver {
                     leader_epoch,
                     state,
                     bounds,
+                    last_epoch,
                 }
             }
             Answer::Diverged { epoch, end } => {
@@ -133,6 +135,7 @@ impl Driver {
                     leader_epoch: from.leader_epoch,
                     state,
                     bounds: LogBounds::default(),
+                    last_epoch: None,
                 };
                 self.run_state_machine(now, replicated);
             }

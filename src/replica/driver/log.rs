@@ -7,6 +7,7 @@
 //!   changes wait until it is open again.
 //! - A log in the state `Doomed` or `Gone` is never used again, and waiting requests are refused.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 
 use ottla_storage::log::PartitionLog;
@@ -333,6 +334,9 @@ impl Driver {
         self.turn.is_changed = true;
         self.damage.is_stale = true;
         self.pending_role = None;
+        if let Some(replica) = self.replica.upgrade() {
+            replica.has_stopped.store(true, Ordering::Release);
+        }
         self.run_state_machine(now, event);
         match std::mem::replace(&mut self.log, Log::Gone) {
             Log::Open(log) => self.apply_stop_action_to_log(Some(*log), action),

@@ -9,11 +9,16 @@ use super::{AssignedRole, Driver, Log};
 
 impl Driver {
     pub(super) fn publish_view(&mut self) {
-        let role_state = self.core.role_state();
+        let is_deposed = self.is_deposed();
+        let role_state = if is_deposed {
+            RoleState::Refuses(Refusal::NotLeader)
+        } else {
+            self.core.role_state()
+        };
         if !self.turn.is_changed && self.published_state == Some(role_state) {
             return;
         }
-        let pending_role_needs_log = self.pending_role_needs_log();
+        let pending_role_needs_log = self.pending_role_needs_log() && !is_deposed;
         let is_being_created = matches!(self.log, Log::Creating);
         let view = match (role_state, &mut self.log) {
             (RoleState::Leads(state), Log::Unwritten(_) | Log::Creating) => View::Led(Led {
@@ -64,7 +69,7 @@ impl Driver {
                     leader: following.leader,
                     leader_epoch: following.leader_epoch,
                     high_watermark,
-                    is_fetchable: log.is_ready() && is_flushed,
+                    is_fetchable: log.is_ready() && is_flushed && !self.core.awaits_first_sync(),
                     flushing_from: (log.is_ready() && !is_flushed).then(|| log.flushed_end()),
                     reported_start: self.damage.log_start_to_report(&log.view(), start),
                     log: log.view(),

@@ -10,7 +10,7 @@ use ottla_storage::time::MonoMillis;
 
 use super::super::combining::Limits;
 use super::super::core::effect::Refusal;
-use super::super::request::Request;
+use super::super::request::{Request, RequestError};
 use super::{Driver, Log};
 
 /// Requests that cannot be carried out yet.
@@ -116,6 +116,19 @@ impl Driver {
     pub(super) fn release_held_writes(&mut self, now: MonoMillis) {
         if let Some(held) = self.held.take_if(|_| !self.core.is_draining(now)) {
             self.waiting.prepend(now, held.requests.into());
+        }
+    }
+
+    /// Refuses the requests that have not been started, because this broker no longer leads. They
+    /// must not wait for the log, whose disk may hang.
+    pub(super) fn refuse_waiting_requests(&mut self) {
+        let held = self.held.take().map(|it| it.requests).unwrap_or_default();
+        let waiting = std::mem::take(&mut self.waiting.requests);
+        self.waiting.bytes = 0;
+        self.waiting.is_waiting_for_disk = false;
+        for request in held.into_iter().chain(waiting) {
+            let refusal = RequestError::NotLeaderBeforeAppend;
+            request.into_result_destination().tell(Err(refusal));
         }
     }
 

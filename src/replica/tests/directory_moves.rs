@@ -316,6 +316,34 @@ fn the_old_log_stays_and_nothing_is_written_until_the_metadata_names_the_new_dir
     pair.stop();
 }
 
+/// The mover took the refusals of a deposed leader for the end of the replica, and stopped it.
+#[test]
+fn a_move_finishes_although_its_leader_is_deposed_during_the_switch() {
+    let pair = TwoDiskBroker::start_on_disks([SimDisk::new(), SimDisk::new()]);
+    let replica = pair.become_leader_in_directory(pair.dir_id(0));
+    produce(&replica, 10).recv().unwrap().unwrap();
+    pair.replicas
+        .move_to_directory(replica_key(), pair.dir_id(1))
+        .unwrap();
+    wait_until("the report", || {
+        pair.replicas.lies_in(replica_key()) == Some(pair.dir_id(1))
+    });
+    replica.set_deposed(Some(LeaderEpoch::ZERO));
+    wait_until("the refusal", || {
+        matches!(**replica.view(), View::Refused(_))
+    });
+    // The mover looks at the replica many times meanwhile.
+    std::thread::park_timeout(Duration::from_millis(200));
+    replica.set_deposed(None);
+    pair.become_leader_in_directory(pair.dir_id(1));
+    wait_until("the end of the move", || pair.advance_moves());
+    wait_until("the leader", || {
+        !matches!(**replica.view(), View::Refused(_))
+    });
+    assert_eq!(produce(&replica, 10).recv().unwrap().unwrap().get(), 1);
+    pair.stop();
+}
+
 #[test]
 fn a_move_to_a_disk_with_too_little_space_is_abandoned_before_the_disk_fills() {
     let pair = TwoDiskBroker::start_on_disks([SimDisk::new(), SimDisk::new()]);

@@ -77,7 +77,7 @@ fn answer_fetch(world: &TestBroker, offset: Offset, records: Vec<u8>) {
     });
 }
 
-fn follower_view(world: &TestBroker) -> view::Followed {
+pub(super) fn follower_view(world: &TestBroker) -> view::Followed {
     match &**world.replica().view() {
         View::Followed(followed) => followed.clone(),
         other => panic!("not followed: {other:?}"),

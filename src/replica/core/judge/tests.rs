@@ -5,6 +5,7 @@
 use ottla_metadata::PartitionEpoch;
 use ottla_metadata::remote::RemoteLog;
 
+use super::super::effect::IsrMembership;
 use super::super::partition::EpochState;
 use super::*;
 
@@ -41,6 +42,7 @@ fn follower_facts(unclean_epoch: Option<LeaderEpoch>) -> ReplicaFacts {
         unclean_epoch,
         is_recovering: false,
         is_replaced: false,
+        membership: IsrMembership::InSync,
     };
     let high_watermark = 20.into();
     ReplicaFacts {

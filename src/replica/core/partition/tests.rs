@@ -8,11 +8,12 @@ use ottla_config::MinInsyncReplicas;
 use ottla_metadata::{ImageVersion, PartitionEpoch};
 use proptest::prelude::*;
 
-use super::super::effect::{Acks, FollowerFetch, LeaderState};
+use super::super::effect::{Acks, FollowerFetch, IsrMembership, LeaderState};
 use super::super::judge::{self, ReplicaFacts};
 use super::*;
 use crate::isr_change::IsrAnswer;
 
+mod giving_way;
 mod handover;
 
 const LAG_MAX: std::time::Duration = std::time::Duration::from_millis(40);
@@ -288,6 +289,7 @@ impl SimulatedReplica {
             unclean_epoch: None,
             is_recovering: false,
             is_replaced: false,
+            membership: IsrMembership::InSync,
         };
         self.handle(Event::Follow {
             following,
@@ -344,6 +346,7 @@ impl SimulatedReplica {
                 log_start: Offset::ZERO,
             },
             bounds: self.bounds,
+            last_epoch: Some(epoch(leader_epoch)),
         });
     }
 
