@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_metadata::ids::DIRECTORY_LOST;
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage, PartitionIndex, TopicId};
 use ottla_platform::collect::CollectTree as _;
 use ottla_replica::ReplicaKey;
@@ -23,8 +24,8 @@ use ottla_wire::messages::assign_replicas_to_dirs::{
 };
 use ottla_wire::reader::Reader;
 
-use super::Broker;
 use super::controller_channel::ControllerChannel;
+use super::{Broker, deposed};
 
 /// The pause after a request that failed, completely or in part.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -56,7 +57,7 @@ pub async fn run(broker: Arc<Broker>, channel: ControllerChannel) {
             }
             continue;
         }
-        if !send_reports(&broker, &channel, &mut reports, due).await {
+        if !send_reports(&broker, &channel, &image, &mut reports, due).await {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -155,6 +156,7 @@ impl Reports {
 async fn send_reports(
     broker: &Broker,
     channel: &ControllerChannel,
+    image: &MetadataImage,
     reports: &mut Reports,
     due: Vec<(ReplicaKey, DirectoryId)>,
 ) -> bool {
@@ -190,6 +192,10 @@ async fn send_reports(
             .remove(&key)
             .unwrap_or(ErrorCode::UnknownServerError);
         is_all &= error == ErrorCode::None;
+        // The metadata may lie in the directory that hangs, and would then not bring the news.
+        if error == ErrorCode::None && directory == DIRECTORY_LOST {
+            deposed::depose(broker, image, key);
+        }
         reports.record_result(key, directory, error, at);
     }
     is_all

@@ -5,7 +5,7 @@
 //!   (invariant N1).
 //! - The metadata are outdated if the controller's answers show that the broker no longer receives
 //!   metadata changes. They are also outdated if another node has newer metadata in which the
-//!   broker is fenced.
+//!   broker is fenced. [`crate::deposed`] then tells the leaders.
 //! - A broker that merely cannot reach the controller keeps serving.
 //! - While the whole process is paused, its partitions may get new leaders. After a pause, requests
 //!   therefore wait briefly for the controller's next answer.
@@ -120,6 +120,11 @@ impl Contact {
     /// broker has not applied yet.
     pub(super) fn has_unapplied_fencing(&self) -> bool {
         self.has_unapplied_fencing.load(Ordering::Relaxed)
+    }
+
+    /// Whether another node has reported this broker as fenced in metadata newer than `version`.
+    pub(super) fn is_fenced_after(&self, version: ImageVersion) -> bool {
+        self.staleness.lock().is_fenced_after(version)
     }
 
     /// Whether this broker's metadata are too outdated to act on. This is the case if they have

@@ -43,6 +43,8 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// has changed. An answer may still come, because the request itself may have caused the change, as
 /// `TransferQuorum` does.
 const RESPONSE_TIMEOUT_AFTER_LEADER_CHANGE: Duration = Duration::from_secs(2);
+/// After a write to its log has taken this long, the quorum's leader may have been replaced.
+const HANGING_WRITE_AGE_MIN: Duration = Duration::from_secs(1);
 /// The value of `Inner::leader_hint` when no `NotController` answer has suggested a leader to try
 /// next.
 const NO_LEADER_HINT: i32 = -1;
@@ -310,9 +312,40 @@ impl Inner {
         call: &Call,
         deadline: MonoMillis,
     ) -> Result<AttemptOutcome, Unanswered> {
-        let Some(target) = self.choose_target() else {
+        let Some(target) = self.choose_target(true) else {
             return Ok(AttemptOutcome::Retry);
         };
+        if target.peer.is_some() {
+            return self.call_target(call, target, deadline).await;
+        }
+        tokio::select! {
+            biased;
+            outcome = self.call_target(call, target, deadline) => outcome,
+            answered = self.call_successor(call, deadline) => Ok(AttemptOutcome::Answered(answered)),
+        }
+    }
+
+    /// Calls the other members while a write to this node's log hangs, until one answers as the
+    /// controller. They replace a leader whose disk hangs, and that leader cannot learn of it.
+    async fn call_successor(&self, call: &Call, deadline: MonoMillis) -> Answered {
+        loop {
+            if self.quorum.write_age() >= HANGING_WRITE_AGE_MIN
+                && let Some(target) = self.choose_target(false)
+                && let Ok(AttemptOutcome::Answered(answered)) =
+                    self.call_target(call, target, deadline).await
+            {
+                return answered;
+            }
+            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn call_target(
+        &self,
+        call: &Call,
+        target: Target,
+        deadline: MonoMillis,
+    ) -> Result<AttemptOutcome, Unanswered> {
         let body = self.encode_call(call, target.leader);
         let body = body.map_err(|_| Unanswered::TooLarge)?;
         let class = match call {
@@ -390,14 +423,15 @@ impl Inner {
     /// 2. The leader that this node knows.
     /// 3. The other members, in rotation. A node that was removed from the quorum needs this,
     ///    because it no longer learns of new leaders.
-    fn choose_target(&self) -> Option<Target> {
+    fn choose_target(&self, may_be_local: bool) -> Option<Target> {
         let metrics = self.quorum.metrics();
         let hint = self.leader_hint.swap(NO_LEADER_HINT, Ordering::Relaxed);
         let hint = u64::try_from(hint).ok().map(NodeId);
         let is_other = |node: &NodeId| *node != metrics.node;
         // Choose this node only if it is a voter: a leader that was removed from the quorum still
         // considers itself the leader.
-        let can_lead = |node: &NodeId| is_other(node) || metrics.voters.contains_key(node);
+        let can_lead =
+            |node: &NodeId| is_other(node) || (may_be_local && metrics.voters.contains_key(node));
         let anybody = || {
             let members = metrics.voters.keys().chain(metrics.observers.keys());
             let others: Vec<_> = members.copied().filter(is_other).collect();

@@ -233,7 +233,7 @@ impl Dispatcher {
 
 /// Decides whether to refuse the request, forward it to the controller, or handle it on this node.
 fn route(cx: Context, body: Body) -> Reply {
-    if cx.api == ApiKey::Metadata
+    if matches!(cx.api, ApiKey::Metadata | ApiKey::FindCoordinator)
         && cx.broker.contact.has_outdated_metadata()
         && !cx.has_ottla_client_id()
     {

@@ -25,6 +25,7 @@ pub mod controller_channel;
 pub mod controller_service;
 mod cordon;
 pub mod core;
+mod deposed;
 pub mod directory_throttle;
 pub mod dispatch;
 pub mod duty;

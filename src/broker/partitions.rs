@@ -306,9 +306,8 @@ pub(crate) fn is_metadata_applied(broker: &Broker, image: &MetadataImage) -> boo
     *broker.applied.borrow() >= image.version()
 }
 
-/// The leader and leader epoch of a partition, for a client that asked the wrong broker. `None` if
-/// there is no leader.
-pub(crate) fn leader_hint(
+/// The leader and leader epoch of a partition. `None` if there is no leader.
+pub(crate) fn leader_of(
     image: &MetadataImage,
     topic: TopicId,
     partition: i32,
@@ -316,6 +315,19 @@ pub(crate) fn leader_hint(
     let index = PartitionIndex::from_wire(partition)?;
     let partition = image.topics().by_id(topic)?.partition(index)?;
     Some((partition.leader?, partition.leader_epoch.get()))
+}
+
+/// The leader and leader epoch to name to a client whose request this broker refuses (KIP-951).
+///
+/// The hint never names this broker. Its metadata may be outdated, and franz-go follows such a hint
+/// without a pause and without asking another broker.
+pub(crate) fn leader_hint(
+    cx: &Context,
+    image: &MetadataImage,
+    topic: TopicId,
+    partition: i32,
+) -> Option<(BrokerId, i32)> {
+    leader_of(image, topic, partition).filter(|(leader, _)| *leader != cx.broker.id)
 }
 
 /// Whether a broker is advertised to clients. A fenced broker is not, because its registered

@@ -203,5 +203,10 @@ fn find_readable_leader(
     let (topic, index) = key;
     let image = cx.broker.metadata.load();
     let topic = find_allowed_topic(cx, &image, Operation::Read, TopicNameOrId::Id(topic))?;
-    partitions::find_local_leader(&cx.broker, topic, index)
+    let is_applied = partitions::is_metadata_applied(&cx.broker, &image);
+    partitions::find_local_leader(&cx.broker, topic, index).map_err(|missing| match missing {
+        // The leader has been deposed, so there is nothing to wait for.
+        PartitionLookupError::NotApplied if is_applied => PartitionLookupError::Elsewhere,
+        other => other,
+    })
 }

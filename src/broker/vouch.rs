@@ -2,6 +2,8 @@
 //! and at least one data directory respond (decision 0014). Otherwise the broker would keep sending
 //! heartbeats, and keep leading partitions that it cannot serve.
 //!
+//! - Before the controller hears of any trouble, the leaders that it will replace *give way*: they
+//!   stop acknowledging alone, and the broker waits briefly for their followers. See [`stages`].
 //! - If one directory hangs while other directories respond, only the hung directory's replicas go
 //!   offline. The broker reports these replicas to the controller as lost. Once the I/O calls
 //!   return, the broker reports the replicas' real directory again.
@@ -10,22 +12,30 @@
 //! - After a pause of the whole process, everything would appear stalled. The watchdog then pings
 //!   the cores again, and keeps its last result until the next check.
 
-use std::collections::BTreeMap;
+mod stages;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
+use ottla_storage::DirectoryId;
 use ottla_storage::log_dir::LogDir;
 use ottla_storage::time::MonoMillis;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::Broker;
+use stages::Stages;
 
 /// How many health checks run per stall timeout. That timeout is how long a thread or a data
 /// directory may fail to respond.
 const CHECKS_PER_STALL_TIMEOUT: u32 = 4;
+/// How long a broker that gives way waits for its followers before it tells the controller.
+const FOLLOWER_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The value of `Pulse::ping_sent_at` when no ping is pending.
 const NO_PENDING_PING: u64 = u64::MAX;
 
@@ -43,12 +53,24 @@ pub struct Pulse {
 pub struct Pulses(Mutex<Vec<Arc<Pulse>>>);
 
 /// Periodically checks that the data cores and the data directories still respond.
-#[derive(Debug)]
 pub(super) struct Watchdog {
     stall_timeout: Duration,
     failure_timeout: Duration,
     checked_at: MonoMillis,
-    is_healthy: bool,
+    /// Whether all data cores and at least one data directory responded at the last check.
+    is_responding: bool,
+    /// Whether the last check found a reason to give up all partitions.
+    needs_fence: bool,
+    /// The directories that hung at the last check, each with the age of its oldest call.
+    hanging: BTreeMap<DirectoryId, Duration>,
+    stages: Stages,
+    wait: Option<FollowerWait>,
+}
+
+/// The wait for the followers of the leaders that give way.
+struct FollowerWait {
+    deadline: Instant,
+    caught_up: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
 impl Pulse {
@@ -103,7 +125,11 @@ impl Watchdog {
             stall_timeout: broker.config.storage.stall,
             failure_timeout: broker.config.storage.failure_timeout,
             checked_at: now,
-            is_healthy: true,
+            is_responding: true,
+            needs_fence: false,
+            hanging: BTreeMap::new(),
+            stages: Stages::new(broker.config.controller.session_timeout),
+            wait: None,
         }
     }
 
@@ -112,31 +138,74 @@ impl Watchdog {
         (self.stall_timeout / CHECKS_PER_STALL_TIMEOUT).max(Duration::from_millis(1))
     }
 
-    /// Returns whether all data cores and at least one data directory respond. A directory that has
-    /// hung for too long goes offline.
-    ///
-    /// If half of `self.stall_timeout` has passed since the previous call, the whole process may
-    /// have been paused. The checks are then skipped, and the previous result is returned.
-    pub(super) fn check_health(&mut self, now: MonoMillis, broker: &Broker) -> bool {
+    /// Whether the broker may stay unfenced.
+    pub(super) fn vouches(&self) -> bool {
+        !self.needs_fence || self.stages.holds_any_back()
+    }
+
+    /// Checks the data cores, the data directories and the metadata, and makes the leaders give way
+    /// that cannot serve. `has_controller` says whether a controller has lately answered.
+    pub(super) fn check_health(&mut self, now: MonoMillis, broker: &Broker, has_controller: bool) {
+        self.check_threads_and_disks(now, broker);
+        self.needs_fence = !self.is_responding || broker.contact.is_stale();
+        let all = broker.replicas.directories().iter().map(|dir| dir.id());
+        let troubled: BTreeSet<_> = all
+            .filter(|id| self.needs_fence || self.hanging.contains_key(id))
+            .collect_tree();
+        let before = self.stages.giving_way();
+        let begins_to_wait = self.stages.update(now, &troubled, has_controller);
+        let giving_way = self.stages.giving_way();
+        if begins_to_wait || giving_way != before {
+            let deadline = self.wait.as_ref().map(|wait| wait.deadline);
+            self.wait = Some(FollowerWait {
+                deadline: deadline.unwrap_or_else(|| Instant::now() + FOLLOWER_WAIT_MAX),
+                caught_up: Box::pin(broker.replicas.give_way(&giving_way)),
+            });
+        }
+        self.wait.take_if(|_| !self.stages.is_any_waiting());
+        self.report_hanging_directories(broker);
+    }
+
+    /// Completes when the leaders that give way have waited for their followers, and stays pending
+    /// while none wait. The caller must then ask [`Self::vouches`] again. Cancel safe.
+    pub(super) async fn await_followers(&mut self, broker: &Broker) {
+        let Some(wait) = &mut self.wait else {
+            return std::future::pending().await;
+        };
+        let caught_up = tokio::time::timeout_at(wait.deadline, &mut wait.caught_up);
+        if caught_up.await.is_err() {
+            tracing::warn!(
+                "this broker gives partitions up although an in-sync follower lacks records that \
+                 were acknowledged with acks=1, so those records may be lost"
+            );
+        }
+        self.wait = None;
+        self.stages.stop_waiting();
+        self.report_hanging_directories(broker);
+    }
+
+    /// Updates `is_responding` and `hanging`. If half of `self.stall_timeout` has passed since the
+    /// previous call, the whole process may have been paused, so both keep their values.
+    fn check_threads_and_disks(&mut self, now: MonoMillis, broker: &Broker) {
         let pause = now.since(std::mem::replace(&mut self.checked_at, now));
         if pause >= self.stall_timeout / 2 {
             for pulse in broker.pulses.lock_list().iter() {
                 pulse.restart_ping(now);
             }
-            return self.is_healthy;
+            return;
         }
         let core = self.longest_stall(now, broker);
         let is_serving = self.update_directory_health(broker);
-        let is_healthy = core.is_none() && is_serving;
-        if is_healthy != self.is_healthy {
-            self.is_healthy = is_healthy;
+        let is_responding = core.is_none() && is_serving;
+        if is_responding != self.is_responding {
+            self.is_responding = is_responding;
             if let Some(age) = core {
                 tracing::warn!(
                     ?age,
                     "a request thread (data core) is not responding, so this broker asks to be fenced until it responds; \
                      check the node's CPU, memory and disks"
                 );
-            } else if is_healthy {
+            } else if is_responding {
                 tracing::info!(
                     "this broker's threads and disks respond again, so it asks to be unfenced"
                 );
@@ -147,7 +216,6 @@ impl Watchdog {
                 );
             }
         }
-        is_healthy
     }
 
     /// Pings the data cores, and returns the age of the oldest pending ping if it has reached
@@ -161,8 +229,8 @@ impl Watchdog {
     /// Checks the data directories for hung disk calls, and returns whether at least one directory
     /// still responds. A directory goes offline temporarily once a call has hung for
     /// `self.stall_timeout`, and permanently once it has hung for `self.failure_timeout`.
-    fn update_directory_health(&self, broker: &Broker) -> bool {
-        let mut hanging = BTreeMap::new();
+    fn update_directory_health(&mut self, broker: &Broker) -> bool {
+        self.hanging.clear();
         let mut is_any_answering = false;
         for dir in broker.replicas.directories() {
             if dir.failure().is_some() {
@@ -172,20 +240,25 @@ impl Watchdog {
             if age >= self.failure_timeout {
                 dir.give_up(age);
             } else if age >= self.stall_timeout {
-                hanging.insert(dir.id(), age);
+                self.hanging.insert(dir.id(), age);
             } else {
                 is_any_answering = true;
             }
         }
-        let changed = broker
-            .replicas
-            .set_hanging(hanging.keys().copied().collect_tree());
+        is_any_answering
+    }
+
+    /// Has the replicas in the hanging directories reported as lost, once their leaders have given
+    /// way.
+    fn report_hanging_directories(&self, broker: &Broker) {
+        let hanging = self.hanging.keys().copied();
+        let reported = hanging.filter(|id| !self.stages.holds_back(*id));
+        let changed = broker.replicas.set_hanging(reported.collect_tree());
         for dir in broker.replicas.directories() {
             if changed.contains(&dir.id()) && dir.failure().is_none() {
-                report_directory_hang_or_recovery(dir, hanging.get(&dir.id()));
+                report_directory_hang_or_recovery(dir, self.hanging.get(&dir.id()));
             }
         }
-        is_any_answering
     }
 }
 

@@ -2,6 +2,7 @@
 //! the topic `t`.
 
 mod clocks;
+mod hangs;
 mod identity;
 mod logs;
 mod ports;

@@ -119,7 +119,7 @@ impl Lab {
 
     /// Gives every node one listener of `protocol` and these settings. `{}` in a setting is the
     /// lab's directory.
-    fn configure(&mut self, protocol: &str, settings: &[&str]) {
+    pub(crate) fn configure(&mut self, protocol: &str, settings: &[&str]) {
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let listen = format!("{protocol}://{}", self.alone.unwrap_or(any_port));
         // The default HTTP port stays free for the test that is about it.

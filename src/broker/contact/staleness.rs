@@ -41,7 +41,11 @@ impl Staleness {
     }
 
     pub(super) fn has_unapplied_fencing(&self) -> bool {
-        self.applied < self.fenced_in
+        self.is_fenced_after(self.applied)
+    }
+
+    pub(super) fn is_fenced_after(&self, version: ImageVersion) -> bool {
+        version < self.fenced_in
     }
 
     pub(super) fn record_applied_version(&mut self, version: ImageVersion) {

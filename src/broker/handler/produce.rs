@@ -689,7 +689,7 @@ fn hint_at_leader(
         .topics
         .get(batch.topic)
         .map(|topic| ottla_metadata::TopicId::new(topic.id));
-    let hint = topic.and_then(|topic| partitions::leader_hint(image, topic, batch.partition));
+    let hint = topic.and_then(|topic| partitions::leader_hint(cx, image, topic, batch.partition));
     let Some((leader, leader_epoch)) = hint else {
         return LeaderIdAndEpoch::default();
     };

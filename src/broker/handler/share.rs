@@ -72,10 +72,8 @@ impl LeaderEndpoints {
             return (0, 0);
         }
         let image = cx.broker.metadata.load();
-        let hint = partitions::leader_hint(&image, TopicId::new(topic), index)
-            .filter(|(leader, _)| {
-                *leader != cx.broker.id && codes.contains(&ErrorCode::NotLeaderOrFollower)
-            })
+        let hint = partitions::leader_hint(cx, &image, TopicId::new(topic), index)
+            .filter(|_| codes.contains(&ErrorCode::NotLeaderOrFollower))
             .and_then(|(leader, epoch)| {
                 self.0.insert(
                     leader.get(),

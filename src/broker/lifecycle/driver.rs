@@ -27,6 +27,7 @@ use super::full_disks::FullDisks;
 use super::{Effect, Event, Life, Standing, State};
 use crate::Broker;
 use crate::controller_channel::{ControllerChannel, Unanswered};
+use crate::deposed::FencedLeaders;
 use crate::partitions;
 use crate::vouch::Watchdog;
 
@@ -81,6 +82,7 @@ struct Driver {
     registration: Registration,
     life: Life,
     watchdog: Watchdog,
+    fenced_leaders: FencedLeaders,
     full_disks: FullDisks,
     /// Whether this broker's metadata were stale at the last health check. A message is logged only
     /// when this value changes.
@@ -119,6 +121,7 @@ impl Lifecycle {
         };
         let driver = Driver {
             watchdog,
+            fenced_leaders: FencedLeaders::default(),
             full_disks: FullDisks::default(),
             was_stale: false,
             has_warned_of_handovers: false,
@@ -177,11 +180,12 @@ impl Driver {
             event = match self.next_input().await {
                 DriverInput::Event(event) => event,
                 DriverInput::Beaten(standing, version) => {
-                    self.update_metadata_staleness(version);
+                    self.update_metadata_staleness(standing, version);
                     Event::Beaten(standing)
                 }
                 DriverInput::End(end) => return (self.on_end)(end),
             };
+            self.fenced_leaders.update(&self.broker);
             if let Event::Registered(epoch) = event {
                 self.record_registration(epoch);
             }
@@ -217,14 +221,18 @@ impl Driver {
             () = self.broker.replicas.directory_lost() => self.on_directory_failure(),
             () = self.broker.replicas.directory_states_changed() => DriverInput::Event(Event::Urgent),
             _ = self.health_checks.tick() => self.check_health(),
+            () = self.watchdog.await_followers(&self.broker) => DriverInput::Event(Event::Vouched(self.watchdog.vouches())),
             () = due => DriverInput::Event(Event::Tick),
         }
     }
 
     fn check_health(&mut self) -> DriverInput {
         let now = clock::mono();
-        let is_healthy = self.watchdog.check_health(now, &self.broker);
-        let is_stale = self.check_and_log_stale_metadata();
+        let session = self.broker.config.controller.session_timeout;
+        let has_controller = now.since(self.life.last_response_at) < session;
+        self.watchdog
+            .check_health(now, &self.broker, has_controller);
+        self.log_stale_metadata();
         DriverInput::Event(if self.broker.contact.detect_process_pause(now) {
             tracing::info!(
                 "this process was stopped for a while (suspended or starved of CPU), so it asks the controller which \
@@ -232,11 +240,11 @@ impl Driver {
             );
             Event::Urgent
         } else {
-            Event::Vouched(is_healthy && !is_stale)
+            Event::Vouched(self.watchdog.vouches())
         })
     }
 
-    fn update_metadata_staleness(&self, controllers: ImageVersion) {
+    fn update_metadata_staleness(&self, standing: Standing, controllers: ImageVersion) {
         // Do not check for stale metadata during startup. Loading a snapshot can take long, and a
         // starting broker is fenced anyway.
         if self.life.state() >= State::Running {
@@ -245,10 +253,13 @@ impl Driver {
                 .contact
                 .record_heartbeat_versions(clock::mono(), own, controllers);
         }
+        if standing.is_fenced && self.life.state() == State::Running {
+            self.broker.heard_of_fence(controllers);
+        }
     }
 
-    /// Returns whether the metadata are stale, and logs when that changes.
-    fn check_and_log_stale_metadata(&mut self) -> bool {
+    /// Logs when the metadata become stale or current.
+    fn log_stale_metadata(&mut self) {
         let is_stale = self.broker.contact.is_stale();
         if is_stale && !self.was_stale {
             let own = self.broker.metadata.load().version();
@@ -258,7 +269,6 @@ impl Driver {
             tracing::info!("this broker receives metadata again");
         }
         self.was_stale = is_stale;
-        is_stale
     }
 
     /// Handles the failure of a data directory, normally by sending an urgent heartbeat. The node

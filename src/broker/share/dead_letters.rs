@@ -378,7 +378,7 @@ async fn produce_letter_batch(
         None => Err("the response is empty".to_owned()),
     };
     let leader_in = |image: &MetadataImage| {
-        partitions::leader_hint(image, topic.id(), index).map(|(leader, _)| leader)
+        partitions::leader_of(image, topic.id(), index).map(|(leader, _)| leader)
     };
     let leader = leader_in(&cx.broker.metadata.load()).ok_or("it has no leader")?;
     if leader != cx.broker.id {

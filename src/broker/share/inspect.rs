@@ -38,7 +38,7 @@ pub(crate) async fn ask_leaders_for_partition_state(
     let image = cx.broker.metadata.image();
     let mut by_leader = BTreeMap::<_, Vec<TopicIdPartition>>::new();
     for key in keys {
-        if let Some((leader, _)) = partitions::leader_hint(&image, TopicId::new(key.0), key.1) {
+        if let Some((leader, _)) = partitions::leader_of(&image, TopicId::new(key.0), key.1) {
             by_leader.entry(leader).or_default().push(key);
         }
     }

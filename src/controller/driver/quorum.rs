@@ -2,6 +2,7 @@
 //! fake.
 
 use std::pin::Pin;
+use std::time::Duration;
 
 use ottla_metadata::BrokerId;
 use ottla_raft::members::{Order, OrderError};
@@ -152,6 +153,11 @@ pub trait QuorumView: std::fmt::Debug + Send + Sync {
         self.metrics().leader.and_then(to_broker_id)
     }
 
+    /// How long the current write to this node's log has taken so far, or zero if there is none.
+    fn write_age(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Changes the quorum's voters or its leader at an operator's request, and waits for the
     /// result. Only the leader can do this. This default implementation fails with `NotLeader`.
     fn order(&self, _: Order) -> Pin<Box<dyn Future<Output = Result<(), OrderError>> + Send>> {
@@ -175,5 +181,9 @@ impl QuorumView for RaftView {
 
     fn leader(&self) -> Option<BrokerId> {
         self.0.leader().and_then(to_broker_id)
+    }
+
+    fn write_age(&self) -> Duration {
+        self.0.write_age()
     }
 }

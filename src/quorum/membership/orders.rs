@@ -55,6 +55,10 @@ impl QuorumView for QuorumHandle {
         self.0.raft.leader().and_then(broker_id)
     }
 
+    fn write_age(&self) -> Duration {
+        self.0.raft.write_age()
+    }
+
     fn order(&self, order: Order) -> Pin<Box<dyn Future<Output = Result<(), OrderError>> + Send>> {
         let manager = self.0.clone();
         let done = self.0.runtime.spawn(async move {

@@ -1,9 +1,10 @@
-// A preloaded library that gives a node a wrong clock or a slow or read-only disk. The targets of symbolic links hold the amounts.
+// A preloaded library that gives a node a wrong clock or a slow, hanging or read-only disk. The targets of symbolic links hold the amounts.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -21,7 +22,19 @@ int clock_gettime(clockid_t id, struct timespec *time) {
     return failed;
 }
 
+// Only the node's first data directory hangs.
+static int hangs(int fd) {
+    if (!dial("hangs"))
+        return 0;
+    char link[64], path[4096] = {0};
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    const char *data = getenv("LAB_MACHINE");
+    return readlink(link, path, sizeof path - 1) > 0 && !strncmp(path, data, strlen(data));
+}
+
 int fdatasync(int fd) {
+    while (hangs(fd))
+        usleep(10000);
     usleep(dial("sync-ms") * 1000);
     return syscall(SYS_fdatasync, fd);
 }

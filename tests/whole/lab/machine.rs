@@ -40,7 +40,7 @@ impl Lab {
         assert!(compiler.status().unwrap().success());
     }
 
-    /// `dial` is `days-ahead`, `sync-ms` or `read-only`.
+    /// `dial` is `days-ahead`, `sync-ms`, `hangs` or `read-only`.
     pub(crate) fn set_machine(&self, id: i32, dial: &str, amount: i64) {
         symlink(amount.to_string(), self.path("dial")).unwrap();
         fs::rename(self.path("dial"), self.data(id).with_added_extension(dial)).unwrap();

@@ -149,6 +149,11 @@ impl Member {
         })
     }
 
+    /// The error of a short fetch.
+    pub(crate) fn fetch_error(&mut self) -> ErrorCode {
+        self.fetch(1, 50).error
+    }
+
     /// Waits for this many records. A fetch that nothing wakes outlasts the test's patience.
     pub(crate) fn take(&mut self, count: usize) -> String {
         let mut records = Vec::new();

@@ -290,7 +290,7 @@ fn hint_at_leader(
     leaders: &mut BTreeMap<i32, NodeEndpoint<'static>>,
 ) -> LeaderIdAndEpoch {
     let image = &**cx.broker.metadata.load();
-    let Some((leader, leader_epoch)) = partitions::leader_hint(image, topic, partition) else {
+    let Some((leader, leader_epoch)) = partitions::leader_hint(cx, image, topic, partition) else {
         return LeaderIdAndEpoch::default();
     };
     let leader_id = leader.get();

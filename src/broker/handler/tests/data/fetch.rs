@@ -128,6 +128,30 @@ fn a_fetch_names_another_leader_only_together_with_its_address() {
     });
 }
 
+/// franz-go followed such a hint in a loop, and never asked another broker.
+#[test]
+fn a_replaced_leader_with_outdated_metadata_does_not_name_itself() {
+    with_test_node(&[], |world| async move {
+        world.create_topic("t", 1).await;
+        let client = world.client();
+        produce(&world, &client, 9, &batch_of(1, 10)).await;
+        for replica in world.broker.replicas.all() {
+            replica.set_deposed(Some(ottla_storage::LeaderEpoch::ZERO));
+        }
+        let ask = request(&world, vec![partition_at_offset(0, 0)]);
+        loop {
+            let bytes = client.call(&ask, 16).await;
+            let response = decode_response::<FetchRequest<'_>>(&bytes, 16);
+            let data = &response.responses[0].partitions[0];
+            if data.error_code == ErrorCode::NotLeaderOrFollower {
+                assert_eq!(data.current_leader.leader_id, -1);
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+    });
+}
+
 #[test]
 fn a_fetch_is_empty_at_the_log_end_and_out_of_range_outside_the_log() {
     with_test_node(&[], |world| async move {

@@ -1,0 +1,197 @@
+//! Invariant N1: a leader whose disk hangs gives way without a loss, and sends its clients on.
+#![cfg(target_os = "linux")]
+
+use std::process::Child;
+use std::thread::park_timeout;
+use std::time::Duration;
+
+use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use rustix::process::Signal;
+
+use crate::lab::client::Client;
+use crate::lab::records::{PRODUCE_VERSION, batch, produce_request};
+use crate::lab::run::{against, signal};
+use crate::lab::{IDS, Lab, assert_says, until};
+use crate::repair::{create, until_in_sync};
+use crate::share::member::Member;
+
+/// The node that leads the partition, and whose disk hangs.
+const LEADER: i32 = 3;
+
+/// With this setting of the topic, a sync of the partition hangs too. Without it, only the quorum's
+/// log does.
+const SYNCED_OFTEN: &[(&str, &str)] = &[("flush.ms", "100")];
+
+fn start(mut lab: Lab, controller: i32, replicas: &[i32], settings: &[(&str, &str)]) -> Lab {
+    lab.start_all();
+    lab.let_control(controller);
+    create(&lab, replicas, settings);
+    lab.until_written(LEADER);
+    lab
+}
+
+fn machines() -> Lab {
+    let mut lab = Lab::three().with_machines();
+    lab.configure("PLAINTEXT", &["offsets.topic.num.partitions=1"]);
+    lab
+}
+
+/// Makes the syncs of these nodes hang, and starts a change of the metadata, which needs one.
+fn hang(lab: &Lab, ids: &[i32]) -> Child {
+    for id in ids {
+        lab.set_machine(*id, "hangs", 1);
+    }
+    let first = lab.address(1).to_string();
+    let change = "topic alter t --set retention.ms=-1";
+    against(&first, change).spawn().unwrap()
+}
+
+/// Ends the hang, and returns the records once all `replicas` are in sync again.
+fn recover(lab: &Lab, mut change: Child, replicas: &[i32]) -> Vec<String> {
+    for id in IDS {
+        lab.set_machine(id, "hangs", 0);
+    }
+    change.wait().unwrap();
+    until("the leader accepts a write", || {
+        lab.try_write(until_in_sync(lab, replicas)) == ErrorCode::None
+    });
+    // The leader may change once more, which the command follows.
+    let records = lab.run("consume t --from-beginning --exit", "");
+    records.lines().map(str::to_owned).collect()
+}
+
+/// Writes with `acks=1`. Returns the error and the leader that the answer names.
+fn write(client: &mut Client, value: &str, timeout_ms: i32) -> (ErrorCode, i32) {
+    let records = batch(&[value]);
+    let mut request = produce_request("t", 1, &records);
+    request.timeout_ms = timeout_ms;
+    client.call(PRODUCE_VERSION, &request, |response| {
+        let partition = &response.responses[0].partition_responses[0];
+        (partition.error_code, partition.current_leader.leader_id)
+    })
+}
+
+fn fetch(client: &mut Client) -> ErrorCode {
+    let topic = FetchTopic {
+        topic: "t".into(),
+        partitions: vec![FetchPartition::default()],
+        ..FetchTopic::default()
+    };
+    let request = FetchRequest {
+        topics: vec![topic],
+        ..FetchRequest::default()
+    };
+    client.call(12, &request, |it| it.responses[0].partitions[0].error_code)
+}
+
+fn assert_gives_way(lab: &Lab) {
+    let mut client = lab.connect(LEADER);
+    let change = hang(lab, &[LEADER]);
+    let mut acknowledged = Vec::new();
+    until("the leader refuses a write", || {
+        let value = format!("number {}", acknowledged.len());
+        let (code, hint) = write(&mut client, &value, 30_000);
+        if code == ErrorCode::None {
+            acknowledged.push(value);
+            return false;
+        }
+        assert_eq!(code, ErrorCode::NotLeaderOrFollower);
+        assert_ne!(hint, LEADER);
+        true
+    });
+    until("the leader refuses a fetch", || {
+        fetch(&mut client) == ErrorCode::NotLeaderOrFollower
+    });
+    lab.until_written(1);
+
+    let records = recover(lab, change, &IDS);
+    acknowledged.retain(|value| !records.contains(value));
+    assert!(acknowledged.is_empty(), "lost: {acknowledged:?}");
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_sends_its_clients_on() {
+    assert_gives_way(&start(machines(), 1, &[LEADER, 1, 2], SYNCED_OFTEN));
+}
+
+#[test]
+fn a_leader_whose_metadata_hang_sends_its_clients_on() {
+    assert_gives_way(&start(machines(), 1, &[LEADER, 1, 2], &[]));
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_sends_the_members_of_a_share_group_on() {
+    let lab = start(machines(), 1, &[LEADER, 1, 2], SYNCED_OFTEN);
+    let mut member = Member::join(&lab, LEADER, "worker");
+    until("the member fetches", || !member.fetch_error().is_error());
+    let change = hang(&lab, &[LEADER]);
+    until("the leader refuses a fetch", || {
+        member.fetch_error() == ErrorCode::NotLeaderOrFollower
+    });
+    // Only the first refusal comes from the end of the share partition.
+    assert_eq!(member.fetch_error(), ErrorCode::NotLeaderOrFollower);
+    recover(&lab, change, &IDS);
+}
+
+#[test]
+fn a_leader_that_is_also_the_controller_sends_its_clients_on() {
+    assert_gives_way(&start(machines(), LEADER, &[LEADER, 1, 2], SYNCED_OFTEN));
+}
+
+#[test]
+fn a_leader_with_a_second_directory_sends_its_clients_on() {
+    let mut lab = machines();
+    let second = lab.path("second");
+    lab.add_flags(LEADER, &["--data", second.to_str().unwrap()]);
+    // The partition then lies beside the metadata, in the directory that hangs.
+    let cordon = format!("cordoned.log.dirs={}", second.display());
+    lab.add_flags(LEADER, &["--config", &cordon]);
+    assert_gives_way(&start(lab, 1, &[LEADER, 1, 2], SYNCED_OFTEN));
+}
+
+/// With its follower frozen and its disk hanging, no majority can replace the leader.
+#[test]
+fn a_leader_whose_disk_hangs_acknowledges_nothing_that_its_follower_lacks() {
+    let lab = start(machines(), 1, &[LEADER, 2], SYNCED_OFTEN);
+    let mut client = lab.connect(LEADER);
+    let change = hang(&lab, &[LEADER]);
+    signal(lab.node(2).id(), Signal::STOP);
+    until("a write waits for the follower", || {
+        write(&mut client, "value", 200).0 == ErrorCode::RequestTimedOut
+    });
+    signal(lab.node(2).id(), Signal::CONT);
+    recover(&lab, change, &[2, LEADER]);
+}
+
+/// Repeats `step` for two seconds, from the moment at which the leader has noticed the hang.
+fn while_it_hangs(lab: &Lab, mut step: impl FnMut()) {
+    assert_says(lab.node(LEADER), &["asks to be fenced"]);
+    for _ in 0..20 {
+        step();
+        park_timeout(Duration::from_millis(100));
+    }
+}
+
+#[test]
+fn a_partition_that_nobody_else_can_lead_stays_readable() {
+    let lab = start(machines(), 1, &[LEADER], SYNCED_OFTEN);
+    let mut client = lab.connect(LEADER);
+    let change = hang(&lab, &[LEADER]);
+    assert_eq!(write(&mut client, "value", 30_000).0, ErrorCode::None);
+    while_it_hangs(&lab, || assert_eq!(fetch(&mut client), ErrorCode::None));
+    assert_eq!(recover(&lab, change, &[LEADER]).len(), 3);
+}
+
+#[test]
+fn a_leader_goes_on_serving_while_all_disks_hang() {
+    let lab = start(machines(), 1, &[LEADER, 1, 2], SYNCED_OFTEN);
+    let mut client = lab.connect(LEADER);
+    let change = hang(&lab, &IDS);
+    assert_eq!(write(&mut client, "value", 30_000).0, ErrorCode::None);
+    while_it_hangs(&lab, || {
+        assert_eq!(write(&mut client, "value", 30_000).0, ErrorCode::None);
+        assert_eq!(fetch(&mut client), ErrorCode::None);
+    });
+    assert!(recover(&lab, change, &IDS).len() > 22);
+}
