@@ -19,11 +19,12 @@ use self::advice::Setup;
 use self::report::{Check, Diagnosis, Notes};
 use self::visit::Visit;
 use crate::cluster::{self, Unhealthy};
+use crate::group::{self, ahead};
 use crate::output::print;
 use crate::problems::Reported;
 use crate::remote::{calls, problems};
 use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
-use crate::{Reporting, message, reassign};
+use crate::{Reporting, access, message, reassign};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
@@ -148,6 +149,7 @@ async fn examine(client: &Client, entrance: Entrance, notes: &mut Notes) {
             replicas(&mut client, &cluster, &metadata, notes).await,
         ),
         (Check::Replication, throttles(&mut client, notes).await),
+        (Check::Groups, groups(&mut client, notes).await),
     ];
     if metadata.brokers.keys().any(|id| !brokers.contains(id)) {
         outcomes.push((Check::Health, object_store(&mut client, notes).await));
@@ -187,6 +189,44 @@ async fn throttles(client: &mut Client, notes: &mut Notes) -> Result<()> {
             ),
             "run `ottla reassign throttle --off`",
         );
+    }
+    Ok(())
+}
+
+async fn groups(client: &mut Client, notes: &mut Notes) -> Result<()> {
+    let survey = group::list::ahead_of_logs(client).await?;
+    for (name, partitions) in &survey.ahead {
+        let mut partitions = partitions.clone();
+        partitions.sort_by_key(|it| !it.is_certain());
+        let Some((first, others)) = partitions.split_first() else {
+            continue;
+        };
+        let mut problem = first.problem(name);
+        let mut cure = first.cure(name);
+        if !others.is_empty() {
+            let others = others
+                .iter()
+                .map(|it| format!("{}-{}", it.topic, it.partition));
+            problem = format!("{problem}; this also concerns {}", listed(others));
+            let name = ahead::shell_word(name);
+            cure = format!(
+                "{cure}; `ottla group describe {name}` shows the command for each partition"
+            );
+        }
+        if first.is_certain() {
+            notes.find(Check::Groups, problem, cure);
+        } else {
+            notes.warn(format!("{problem}; {cure}"));
+            notes.skip(
+                [Check::Groups],
+                "only you can tell whether the warnings about groups apply",
+            );
+        }
+    }
+    if let Some(gap) = survey.gap {
+        notes.skip([Check::Groups], &gap);
+    } else if let Some(hidden) = access::hidden(client, "groups and topics").await {
+        notes.skip([Check::Groups], &hidden);
     }
     Ok(())
 }

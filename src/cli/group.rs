@@ -5,6 +5,7 @@
 //! (KIP-848), then as a classic group, and then as a share group.
 
 pub(super) mod added;
+pub(super) mod ahead;
 mod config;
 pub(super) mod delete;
 mod delete_offsets;

@@ -198,11 +198,11 @@ enum Command {
     #[command(
         after_help = "Besides the problems of `cluster health`, it checks logins, advertised addresses, host names and TLS \
         handshakes. It reports clocks that differ from this machine's by over 2 s, disks whose fastest fsync takes \
-        over 100 ms, topics with too few replicas, replicas that share a rack, leftover throttles and settings \
-        without effect. Data in a temporary directory only causes a warning. Its advice on logins, backups, \
-        flush.on.ack and a pending upgrade does not change the exit code either. You need Describe and DescribeConfigs \
-        on the cluster and the topics. Apache Kafka does not report its clocks, disks, limits, certificates or \
-        unused settings."
+        over 100 ms, topics with too few replicas, replicas that share a rack, leftover throttles, settings \
+        without effect, and groups that are ahead of their logs. Data in a temporary directory only causes a warning. \
+        Its advice on logins, backups, flush.on.ack and a pending upgrade does not change the exit code either. You \
+        need Describe and DescribeConfigs on the cluster and the topics, and Describe on the groups. Apache Kafka \
+        does not report its clocks, disks, limits, certificates or unused settings."
     )]
     Doctor(doctor::Options),
     /// Show and change the metadata quorum

@@ -21,6 +21,7 @@ mod committed;
 mod connection;
 pub mod container;
 mod coordinator;
+mod epochs;
 mod error;
 mod link;
 mod metadata;

@@ -8,9 +8,6 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 use ottla_storage::batch::BatchHeader;
 use ottla_wire::error_code::ErrorCode;
-use ottla_wire::messages::offset_for_leader_epoch::{
-    OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
-};
 
 use super::last_batch::{Reply, differ};
 use super::partition::{Offsets, TopicPartition};
@@ -253,46 +250,21 @@ async fn epoch_ends(
 ) -> Result<BTreeMap<TopicPartition, (i32, Offset)>, ClientError> {
     client
         .ask_brokers(Topics::All, async |client, metadata| {
-            let mut by_leader = BTreeMap::<i32, BTreeMap<&str, Vec<_>>>::new();
+            let mut by_leader = BTreeMap::<i32, BTreeMap<_, _>>::new();
             for (key, epoch) in epochs {
-                by_leader
-                    .entry(leader_of(metadata, key)?)
-                    .or_default()
-                    .entry(&key.topic)
-                    .or_default()
-                    .push(OffsetForLeaderPartition {
-                        partition: key.index.get(),
-                        leader_epoch: *epoch,
-                        current_leader_epoch: -1,
-                    });
+                let asked = by_leader.entry(leader_of(metadata, key)?).or_default();
+                asked.insert((key.topic.clone(), key.index.get()), *epoch);
             }
             let mut ends = BTreeMap::new();
-            for (leader, topics) in by_leader {
-                let topics = topics
-                    .into_iter()
-                    .map(|(topic, partitions)| OffsetForLeaderTopic {
-                        topic: topic.into(),
-                        partitions,
-                    });
-                let answer = client
-                    .broker(leader)?
-                    .call(&OffsetForLeaderEpochRequest {
-                        replica_id: -1,
-                        topics: topics.collect(),
-                    })
-                    .await?;
-                for topic in answer.decode()?.topics {
-                    for it in topic.partitions {
-                        let Some(key) = TopicPartition::from_wire(&topic.topic, it.partition)
-                        else {
-                            continue;
-                        };
-                        if it.error_code.is_error() {
-                            return Err(refused(&key, it.error_code));
-                        }
-                        if let Some(end) = Offset::from_wire(it.end_offset) {
-                            ends.insert(key, (it.leader_epoch, end));
-                        }
+            for (leader, asked) in by_leader {
+                for ((topic, index), found) in client.broker(leader)?.epoch_ends(&asked).await? {
+                    let Some(key) = TopicPartition::from_wire(&topic, index) else {
+                        continue;
+                    };
+                    if let Some((epoch, end)) = found.map_err(|code| refused(&key, code))?
+                        && let Some(end) = Offset::from_wire(end)
+                    {
+                        ends.insert(key, (epoch, end));
                     }
                 }
             }

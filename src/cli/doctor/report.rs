@@ -23,10 +23,11 @@ pub(super) enum Check {
     Replication,
     Settings,
     Health,
+    Groups,
 }
 
 impl Check {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::Connection,
         Self::Addresses,
         Self::Names,
@@ -37,6 +38,7 @@ impl Check {
         Self::Replication,
         Self::Settings,
         Self::Health,
+        Self::Groups,
     ];
 
     /// The checks that need an answer from each broker.
@@ -81,6 +83,7 @@ impl fmt::Display for Check {
             Self::Replication => "replication",
             Self::Settings => "settings",
             Self::Health => "health",
+            Self::Groups => "groups",
         })
     }
 }
@@ -276,7 +279,12 @@ impl Report for Diagnosis {
             writeln!(out)?;
         }
         for one in &self.warnings {
-            writeln!(out, "warning{}: {}", on(&one.brokers), one.message)?;
+            writeln!(
+                out,
+                "warning{}: {}",
+                on(&one.brokers),
+                printable(&one.message)
+            )?;
         }
         for advice in &self.advice {
             writeln!(out, "advice: {advice}")?;
@@ -329,7 +337,7 @@ mod tests {
             String::from_utf8(out).unwrap(),
             "problem (settings) on brokers 1,2: a\\u{1b} is idle\n  cure: remove it\n\n\
              not checked (clocks, fsync): too old\n\
-             passed: connection, addresses, names, limits, certificates, replication, health\n\
+             passed: connection, addresses, names, limits, certificates, replication, health, groups\n\
              1 problem found\n"
         );
     }

@@ -13,6 +13,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
+use super::ahead::{self, Ahead, Position, Survey};
 use super::inspect::{Assigned, Group, inspect, no_such_group};
 use super::share::{self, Counts};
 use crate::output::print;
@@ -73,6 +74,8 @@ pub(super) struct GroupDescription {
     /// Why the dead letters of a share group cannot be written.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     problems: BTreeSet<String>,
+    #[serde(skip)]
+    survey: Survey,
 }
 
 #[derive(Debug, Serialize)]
@@ -92,6 +95,9 @@ pub(super) struct Progress {
     pub(super) metadata: Option<String>,
     pub(super) log_end_offset: Option<i64>,
     pub(super) lag: Option<i64>,
+    /// Present only if the committed offset is beyond the log end: the offset to reset it to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) reset_to_offset: Option<i64>,
     /// Only a share group has these.
     #[serde(flatten)]
     pub(super) counts: Option<Counts>,
@@ -164,6 +170,16 @@ impl GroupDescription {
         for problem in &self.problems {
             warnings.push(format!("group {}: {problem}", self.group.name));
         }
+        for (name, partitions) in &self.survey.ahead {
+            let warning = |it: &Ahead| format!("{}; {}", it.problem(name), it.cure(name));
+            warnings.extend(partitions.iter().map(warning));
+        }
+        if let Some(gap) = &self.survey.gap {
+            warnings.push(format!(
+                "group {} could not be compared with all of its logs: {gap}",
+                self.group.name
+            ));
+        }
         warnings
     }
 
@@ -207,7 +223,9 @@ async fn describe(client: &mut Client, name: &str) -> Result<Option<GroupDescrip
             row.counts = Some(found.map(|one| one.counts).unwrap_or_default());
         }
     }
+    let survey = mark_partitions_ahead(client, &group, committed, &mut partitions).await;
     Ok(Some(GroupDescription {
+        survey,
         coordinator: CoordinatorDescription {
             id: coordinator.id,
             address: coordinator.link.address().to_string(),
@@ -222,6 +240,34 @@ async fn describe(client: &mut Client, name: &str) -> Result<Option<GroupDescrip
         partitions,
         group,
     }))
+}
+
+/// Checks the rows without an error. The others already show that they are unknown.
+async fn mark_partitions_ahead(
+    client: &mut Client,
+    group: &Group,
+    mut offsets: CommittedOffsets,
+    rows: &mut [Progress],
+) -> Survey {
+    let end_of =
+        |row: &Progress| Some(((row.topic.clone(), row.partition), Ok(row.log_end_offset?)));
+    let ends = rows.iter().filter_map(end_of).collect_tree();
+    offsets.retain(|_, commit| commit.is_ok());
+    let position = Position {
+        offsets,
+        has_members: !group.members.is_empty(),
+    };
+    let groups = BTreeMap::from([(group.name.clone(), position)]);
+    let survey = ahead::compare(client, &groups, &ends).await;
+    for ahead in survey.ahead.values().flatten().filter(|it| it.is_certain()) {
+        let key = (&ahead.topic, ahead.partition);
+        // The rows are sorted.
+        let at = rows.partition_point(|row| (&row.topic, row.partition) < key);
+        if let Some(row) = rows.get_mut(at) {
+            row.reset_to_offset = Some(ahead.reset_offset());
+        }
+    }
+    survey
 }
 
 /// Also returns `None` for a group without partitions, because nothing shows that it has caught up.
@@ -307,6 +353,7 @@ impl Progress {
             lag: log_end_offset
                 .zip(offset)
                 .map(|(end, one)| end.saturating_sub(one.offset)),
+            reset_to_offset: None,
             counts: None,
             member_id: reader.map(|member| member.id.clone()),
             client_id: reader.map(|member| member.client_id.clone()),

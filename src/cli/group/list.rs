@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use anyhow::{Result, bail, ensure};
-use ottla_client::{Client, ClientError};
+use ottla_client::{Client, ClientError, CommittedOffsets};
 use ottla_metadata::GROUP_TOPIC;
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 use serde::Serialize;
 
+use super::ahead::{self, Position, Survey};
 use super::inspect::inspect;
 use super::{lag, share};
 use crate::coordinators::Listing;
@@ -171,38 +172,79 @@ pub(crate) async fn readers_by_topic(
         "a coordinator does not answer"
     );
     let mut readers = BTreeMap::<_, BTreeSet<_>>::new();
-    let mut offsets = BTreeMap::new();
-    let mut by_coordinator = BTreeMap::<_, Vec<_>>::new();
-    for one in listing.entries.into_iter().filter(|it| !it.is_bookmark()) {
-        if one.state != "Empty"
-            && let Some(group) = inspect(client, &one.group).await?
-        {
-            for member in group.members {
-                let assigned = member.assignment.into_iter().flatten().map(|it| it.topic);
-                for topic in assigned.chain(member.subscribed_topics) {
-                    readers.entry(topic).or_default().insert(one.group.clone());
-                }
+    let mut groups = listing.entries;
+    groups.retain(|it| !it.is_bookmark());
+    for one in groups.iter().filter(|it| it.state != "Empty") {
+        let Some(group) = inspect(client, &one.group).await? else {
+            continue;
+        };
+        for member in group.members {
+            let assigned = member.assignment.into_iter().flatten().map(|it| it.topic);
+            for topic in assigned.chain(member.subscribed_topics) {
+                readers.entry(topic).or_default().insert(one.group.clone());
             }
         }
-        if one.group_type == share::TYPE {
-            let partitions = share::partitions(client, &one.group).await?;
-            offsets.insert(one.group, share::start_offsets(&partitions));
-        } else {
-            by_coordinator
-                .entry(one.coordinator)
-                .or_default()
-                .push(one.group);
-        }
     }
-    for (broker, groups) in by_coordinator {
-        offsets.extend(client.broker(broker)?.committed(&groups).await?);
-    }
-    for (group, partitions) in offsets {
+    for (group, partitions) in offsets_of(client, &groups).await? {
         for (topic, _) in partitions.into_keys() {
             readers.entry(topic).or_default().insert(group.clone());
         }
     }
     Ok(readers)
+}
+
+/// Looks among all groups and queues for those that are ahead of their logs.
+pub(crate) async fn ahead_of_logs(client: &mut Client) -> Result<Survey> {
+    let query = async |client: &Client, broker: i32| of_broker(client, broker, &[], &[]).await;
+    let listing = coordinators::list(client, GROUP_TOPIC, query).await?;
+    let mut groups = listing.entries;
+    groups.retain(|it| !it.is_bookmark());
+    let mut offsets = offsets_of(client, &groups).await?;
+    let mut positions = BTreeMap::new();
+    let mut gap = None;
+    for one in groups {
+        let Some(offsets) = offsets.remove(&one.group) else {
+            gap = Some(format!("the offsets of group {} cannot be read", one.group));
+            continue;
+        };
+        let has_members = one.state != "Empty";
+        positions.insert(
+            one.group,
+            Position {
+                offsets,
+                has_members,
+            },
+        );
+    }
+    if !listing.unavailable.is_empty() {
+        gap = Some("a coordinator does not answer".to_owned());
+    }
+    let mut survey = ahead::survey(client, &positions).await;
+    survey.gap = gap.or(survey.gap);
+    Ok(survey)
+}
+
+/// The committed offsets of groups, and the start offsets of queues. Omits a group whose
+/// coordinator refuses to tell.
+async fn offsets_of(
+    client: &mut Client,
+    groups: &[Listed],
+) -> Result<BTreeMap<String, CommittedOffsets>> {
+    let mut offsets = BTreeMap::new();
+    let mut by_coordinator = BTreeMap::<_, Vec<_>>::new();
+    for one in groups {
+        if one.group_type == share::TYPE {
+            let partitions = share::partitions(client, &one.group).await?;
+            offsets.insert(one.group.clone(), share::start_offsets(&partitions));
+        } else {
+            let names = by_coordinator.entry(one.coordinator).or_default();
+            names.push(one.group.clone());
+        }
+    }
+    for (broker, names) in by_coordinator {
+        offsets.extend(client.broker(broker)?.committed(&names).await?);
+    }
+    Ok(offsets)
 }
 
 async fn of_broker(

@@ -239,6 +239,7 @@ mod tests {
             metadata: None,
             log_end_offset,
             lag: None,
+            reset_to_offset: None,
             counts: None,
             member_id: None,
             client_id: None,

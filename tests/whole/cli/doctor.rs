@@ -8,6 +8,7 @@ use ottla::wire::messages::describe_configs::{DescribeConfigsResponse, DescribeC
 use serde_json::{Value, json};
 
 use super::fake::{self, Fake, Reply};
+use super::member::commit_in_epoch;
 use crate::lab::run::run_against;
 use crate::lab::secured::{ADMINISTRATOR, AUTHORIZER};
 use crate::lab::{Lab, free_address};
@@ -99,4 +100,49 @@ fn advice_about_a_reachable_node_leaves_the_exit_code_alone() {
             "{words}: {said}"
         );
     }
+}
+
+/// The commits are those that remain when a power failure has taken the records 3 and 4.
+#[test]
+fn a_group_that_is_ahead_of_its_log_is_named_with_the_command_that_resets_it() {
+    let mut lab = Lab::with(&["offsets.topic.num.partitions=1"]);
+    lab.run("topic create t -p 1", "");
+    lab.run("produce t", "a\nb\nc\n");
+    lab.run(
+        "group reset-offsets level --topic t --to-latest --execute",
+        "",
+    );
+    commit_in_epoch(&lab, "level", "t", 3, 0);
+    commit_in_epoch(&lab, "overtaken", "t", 5, 0);
+    commit_in_epoch(&lab, "beyond", "t", 50, -1);
+    lab.stop_and_restart(1);
+    lab.run("produce t", "d\ne\nf\ng\n");
+
+    let doctor =
+        || -> Value { serde_json::from_str(&lab.try_run("doctor --json", "").stdout()).unwrap() };
+    let has_passed = |report: &Value| {
+        report["passed"]
+            .as_array()
+            .unwrap()
+            .contains(&json!("groups"))
+    };
+    let report = doctor();
+    assert!(!has_passed(&report), "{report}");
+    assert!(!report.to_string().contains("group level"), "{report}");
+    for (group, offset, part) in [("beyond", 7, "findings"), ("overtaken", 3, "warnings")] {
+        let command =
+            format!("group reset-offsets {group} --topic t:0 --to-offset {offset} --execute");
+        assert!(report[part].to_string().contains(&command), "{report}");
+        let describe = format!("group describe {group}");
+        let warning = lab.try_run(&describe, "").stderr();
+        assert!(warning.contains(&command), "{warning}");
+        let row = &lab.json(&describe)["groups"][0]["partitions"][0];
+        assert_eq!(
+            row["reset_to_offset"] == offset,
+            part == "findings",
+            "{row}"
+        );
+        lab.run(&command, "");
+    }
+    assert!(has_passed(&doctor()));
 }

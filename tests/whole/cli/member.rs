@@ -219,6 +219,10 @@ fn delete_records(lab: &Lab, topic: &str, below: i64) {
 
 /// Commits what no command would: reset-offsets stays inside of the log.
 fn commit(lab: &Lab, group: &str, topic: &str, offset: i64) {
+    commit_in_epoch(lab, group, topic, offset, -1);
+}
+
+pub(super) fn commit_in_epoch(lab: &Lab, group: &str, topic: &str, offset: i64, leader_epoch: i32) {
     let request = OffsetCommitRequest {
         group_id: group.into(),
         generation_id_or_member_epoch: -1,
@@ -226,6 +230,7 @@ fn commit(lab: &Lab, group: &str, topic: &str, offset: i64) {
             name: topic.into(),
             partitions: vec![OffsetCommitRequestPartition {
                 committed_offset: offset,
+                committed_leader_epoch: leader_epoch,
                 ..OffsetCommitRequestPartition::default()
             }],
             ..OffsetCommitRequestTopic::default()
