@@ -3,7 +3,7 @@
 //! A connection that had a request without an answer is not used again. The request may still
 //! arrive at any later time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -52,6 +52,10 @@ const EXPECTED: [ResponseError; 2] = [
     ResponseError::RebalanceInProgress,
     ResponseError::OutOfOrderSequenceNumber,
 ];
+
+/// A coordinator does not know the producer. Either it has been replaced and does not know that yet,
+/// or the transactional id is lost.
+const UNKNOWN_ID: ResponseError = ResponseError::InvalidProducerIdMapping;
 
 /// Why a request did not succeed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -118,6 +122,8 @@ pub(super) struct Call<'a, R: Request> {
     /// item.
     code: fn(&R::Response) -> Option<i16>,
     within: Duration,
+    /// The transactional id whose coordinator has to accept the request.
+    transactional_id: Option<&'a str>,
 }
 
 impl<'a, R: Request> Call<'a, R> {
@@ -127,13 +133,24 @@ impl<'a, R: Request> Call<'a, R> {
         request: R,
         code: fn(&R::Response) -> Option<i16>,
     ) -> Self {
+        let transactional_id = match to {
+            Target::TransactionCoordinator(id) => Some(id),
+            Target::Leader(_) | Target::GroupCoordinator(_) => None,
+        };
         Self {
             to,
             version,
             request,
             code,
             within: ANSWER_WITHIN,
+            transactional_id,
         }
+    }
+
+    /// Marks a request that its recipient checks with the coordinator of this transactional id.
+    pub(super) fn in_transaction(mut self, id: &'a str) -> Self {
+        self.transactional_id = Some(id);
+        self
     }
 
     /// Extends the timeout by the time for which the node may hold the request.
@@ -194,7 +211,12 @@ impl Client {
         call: &Call<'_, R>,
     ) -> Result<R::Response, RequestError> {
         let result = match self.find(call.to).await {
-            Ok(node) => self.ask_node(node, call).await,
+            Ok(node) => match (self.ask_node(node, call).await, call.transactional_id) {
+                (Err(RequestError::Refused(UNKNOWN_ID)), Some(id)) => {
+                    Err(self.judge_unknown_id(node, call.to, id).await)
+                }
+                (result, _) => result,
+            },
             Err(error) => Err(RequestError::Unsent(error.to_string())),
         };
         if let Err(error) = &result {
@@ -224,16 +246,40 @@ impl Client {
         if let Some((node, true)) = self.coordinator {
             return Ok(node);
         }
-        let request = FindCoordinatorRequest::default()
-            .with_key_type(key_type)
-            .with_key(text(key));
-        let call = Call::new(to, 3, request, |told| Some(told.error_code));
+        let call = find_coordinator(to, key_type, key);
         let node = self.ask_node(self.run.any_node(), &call).await?.node_id.0;
         let before = self.coordinator.replace((node, true));
         if key_type == 1 && before.is_some_and(|(before, _)| before != node) {
             self.run.meet(COORDINATOR_MOVE);
         }
         Ok(node)
+    }
+
+    /// Asks all nodes for the coordinator of `id`, after `node` has answered [`UNKNOWN_ID`]. That is
+    /// a problem unless the coordinator has just moved.
+    async fn judge_unknown_id(&mut self, node: i32, to: Target<'_>, id: &str) -> RequestError {
+        let mut nodes = BTreeSet::new();
+        while nodes.insert(self.run.any_node()) {}
+        let call = find_coordinator(to, 1, id);
+        let mut named = BTreeMap::new();
+        for asked in &nodes {
+            match self.ask_node(*asked, &call).await {
+                Ok(told) => named.insert(*asked, Some(told.node_id.0)),
+                Err(RequestError::Refused(_)) => named.insert(*asked, None),
+                Err(_) => None,
+            };
+        }
+        let is_coordinator = matches!(to, Target::TransactionCoordinator(_));
+        match agreed_coordinator(node, nodes.len(), &named) {
+            Some(agreed) if agreed == node || !is_coordinator => {
+                let problem = format!(
+                    "node {node} answers {UNKNOWN_ID} for {id}, whose coordinator is node {agreed}"
+                );
+                self.run.problem(problem);
+                RequestError::Refused(UNKNOWN_ID)
+            }
+            _ => RequestError::Refused(ResponseError::NotCoordinator),
+        }
     }
 
     async fn ask_node<R: Request>(
@@ -277,7 +323,8 @@ impl Client {
         if !(refusal.is_retriable()
             || refusal.is_fenced()
             || refusal.is_stale_member()
-            || EXPECTED.contains(&code))
+            || EXPECTED.contains(&code)
+            || (code == UNKNOWN_ID && call.transactional_id.is_some()))
         {
             wrong(&code);
         }
@@ -299,6 +346,23 @@ impl Client {
         let connected = connecting.await;
         connected.map_err(|error| RequestError::Unsent(format!("connect to node {node}: {error}")))
     }
+}
+
+fn find_coordinator<'a>(
+    to: Target<'a>,
+    key_type: i8,
+    key: &str,
+) -> Call<'a, FindCoordinatorRequest> {
+    let request = FindCoordinatorRequest::default()
+        .with_key_type(key_type)
+        .with_key(text(key));
+    Call::new(to, 3, request, |told| Some(told.error_code))
+}
+
+/// The coordinator that all answers in `named` name, if they come from `node` and from a majority.
+fn agreed_coordinator(node: i32, nodes: usize, named: &BTreeMap<i32, Option<i32>>) -> Option<i32> {
+    let own = (*named.get(&node)?)?;
+    (2 * named.len() > nodes && named.values().all(|it| *it == Some(own))).then_some(own)
 }
 
 async fn exchange(stream: &mut Link, frame: &[u8]) -> io::Result<Bytes> {
@@ -356,5 +420,23 @@ mod tests {
         ];
         assert!(!clear.iter().any(RequestError::is_unclear));
         assert!(unclear.iter().all(RequestError::is_unclear));
+    }
+
+    /// A replaced coordinator that did not know a new transactional id made a correct run invalid.
+    /// Node 1 has refused the id.
+    #[test]
+    fn an_unknown_id_counts_only_while_the_nodes_agree_on_its_coordinator() {
+        for (nodes, named, expected) in [
+            (1, &[(1, Some(1))][..], Some(1)),
+            (3, &[(1, Some(1)), (2, Some(1)), (3, Some(1))], Some(1)),
+            (3, &[(1, Some(1)), (3, Some(1))], Some(1)),
+            (3, &[(1, Some(1)), (3, Some(2))], None),
+            (3, &[(1, Some(1)), (3, None)], None),
+            (3, &[(1, Some(1))], None),
+            (3, &[(2, Some(2)), (3, Some(2))], None),
+        ] {
+            let named = named.iter().copied().collect();
+            assert_eq!(agreed_coordinator(1, nodes, &named), expected, "{named:?}");
+        }
     }
 }

@@ -195,8 +195,9 @@ impl Producer {
         let topic = TopicProduceData::default()
             .with_name(self.client.topic())
             .with_partition_data(vec![data]);
+        let id = self.id();
         let request = ProduceRequest::default()
-            .with_transactional_id(Some(text(&self.id()).into()))
+            .with_transactional_id(Some(text(&id).into()))
             .with_acks(-1)
             .with_timeout_ms(millis(PRODUCE_HELD))
             .with_topic_data(vec![topic]);
@@ -209,7 +210,7 @@ impl Producer {
                     .error_code,
             )
         });
-        let told = self.client.insist(&call).await?;
+        let told = self.client.insist(&call.in_transaction(&id)).await?;
         let base = u64::try_from(told.responses[0].partition_responses[0].base_offset);
         let base = base.map_err(|_| {
             self.wrong(format!(
@@ -297,7 +298,7 @@ impl Producer {
             },
         );
         let before = member.client.unclear_count;
-        let told = member.client.insist(&call).await;
+        let told = member.client.insist(&call.in_transaction(&id)).await;
         self.client.unclear_count += member.client.unclear_count - before;
         told.map(drop)
     }
