@@ -49,7 +49,7 @@ pub(super) struct ClusterOptions {
     /// Whether there is one more node, which runs only while a scenario has it join.
     pub(super) has_spare: bool,
     pub(super) network: NetworkKind,
-    /// `ottla-fault` of the same build as `program`: nodes run on disks that lose what was not
+    /// An `ottla-fault` in the place of `program`: nodes run on disks that lose what was not
     /// synced.
     pub(super) lossy: Option<PathBuf>,
     /// Whether the nodes on lossy disks run behind a [`relay`].
@@ -434,6 +434,9 @@ impl Cluster {
         let [first, second] = DATA;
         let done = match how {
             Some(Disk::HangSyncs) => fs::write(&file, format!("hang-sync {first}\n")),
+            Some(Disk::HangAllSyncs) => {
+                fs::write(&file, format!("hang-sync {first}\nhang-sync {second}\n"))
+            }
             Some(Disk::FailSyncs) => fs::write(&file, format!("fail-sync {first}\n")),
             Some(Disk::SlowSyncs) => {
                 fs::write(&file, format!("slow-sync {first}\nslow-sync {second}\n"))

@@ -94,7 +94,7 @@ struct Machine {
     ottla: PathBuf,
     older: Option<PathBuf>,
     harness: PathBuf,
-    /// The `ottla-fault` beside `ottla`, which runs the same build on a disk that can lose power or
+    /// The `ottla-fault` beside `ottla`, which runs the nodes on a disk that can lose power or
     /// fill up.
     lossy: Option<PathBuf>,
     faketime: Option<PathBuf>,
@@ -112,6 +112,25 @@ fn knows(ottla: &Path, words: &str) -> Result<bool> {
 }
 
 impl Machine {
+    /// A line for each program that runs nodes.
+    fn builds(&self) -> Result<Vec<String>> {
+        let programs = [
+            ("nodes", Some(&self.ottla)),
+            (
+                "nodes on disks that lose power or fill up",
+                self.lossy.as_ref(),
+            ),
+            ("nodes before an upgrade", self.older.as_ref()),
+        ];
+        let mut lines = Vec::new();
+        for (which, program) in programs {
+            if let Some(program) = program {
+                lines.push(format!("{which}: {}", setup::describe_build(program)?));
+            }
+        }
+        Ok(lines)
+    }
+
     /// Returns the reason why this machine must skip a line of a plan, if there is one.
     fn obstacle(&self, line: &Line) -> Option<&'static str> {
         match line {
@@ -184,7 +203,8 @@ impl Lifetime {
         let valid = count(|one| one.result.is_ok());
         let invalid = count(|one| one.finding().is_some());
         let records: usize = outcomes.iter().map(|(_, one)| one.acknowledged).sum();
-        let mut report = vec![pairs.to_string()];
+        let mut report = machine.builds()?;
+        report.push(pairs.to_string());
         let failed = outcomes.iter().filter(|(_, one)| one.result.is_err());
         report.extend(failed.map(|(name, _)| format!("FAILED: see {}", out.join(name).display())));
         report.extend(obstacles.iter().map(|why| format!("MISSING HERE: {why}")));

@@ -134,8 +134,9 @@ pub(super) enum Traffic {
 /// What is wrong with a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Disk {
-    /// Syncs never return.
+    /// Syncs in the first data directory, which has the metadata, never return.
     HangSyncs,
+    HangAllSyncs,
     FailSyncs,
     SlowSyncs,
     /// No file grows.
@@ -148,7 +149,7 @@ impl Disk {
     /// The fault's name in histories.
     pub(super) const fn name(self) -> &'static str {
         match self {
-            Self::HangSyncs => "hang-syncs",
+            Self::HangSyncs | Self::HangAllSyncs => "hang-syncs",
             Self::FailSyncs => "fail-syncs",
             Self::SlowSyncs => "slow-syncs",
             Self::Full => "fill-disk",

@@ -20,7 +20,7 @@ pub struct Report {
     pub scenario: String,
     /// The seed, which reproduces the run's choices.
     pub seed: u64,
-    /// The output of `ottla --version`.
+    /// The version and path of each program that ran the nodes.
     pub build: String,
     /// How many nodes.
     pub nodes: usize,
@@ -114,7 +114,8 @@ impl fmt::Display for Report {
             (true, false) => "disks that lose what was not synced, answers before the sync",
             (true, true) => "disks that lose what was not synced, answers after the sync",
         };
-        writeln!(f, "{}; network: {}; {disks}", self.build, self.network)?;
+        writeln!(f, "nodes: {}", self.build)?;
+        writeln!(f, "network: {}; {disks}", self.network)?;
         for missing in &self.missing {
             writeln!(f, "MISSING HERE: {missing}")?;
         }

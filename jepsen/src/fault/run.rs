@@ -5,8 +5,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ use super::recorder::Recorder;
 use super::replicas;
 use super::report::{Report, Result as Outcome};
 use super::scenario::met;
-use super::setup::Setup;
+use super::setup::{Setup, describe_build};
 use super::shared::{Shared, TOPIC};
 use super::topic::TopicShape;
 use super::worker::Worker;
@@ -164,7 +163,10 @@ async fn interrupted() -> Result<&'static str> {
 async fn carry_out(options: &Options, setup: &Setup) -> Result<Report> {
     let mut rng = Rng::new(options.seed);
     let program = setup.lossy.as_ref().unwrap_or(&options.program);
-    let build = build(program)?;
+    let mut build = describe_build(program)?;
+    if let Some(older) = options.older.as_ref().filter(|_| setup.has_upgrades()) {
+        build = format!("{build} and {}", describe_build(older)?);
+    }
     let mut cluster = Cluster::start(cluster_options(options, setup))?;
     let recorder = Recorder::create(&options.out).context("create the history")?;
     let mut shared = Shared::new(
@@ -428,19 +430,6 @@ fn count_unclear_writes(history: &History) -> u64 {
             MicroOp::Poll(_) => false,
         });
     sent.count().try_into().unwrap_or(u64::MAX)
-}
-
-/// The version that the program reports.
-fn build(program: &Path) -> Result<String> {
-    let said = Command::new(program).arg("--version").output();
-    let said = said.with_context(|| format!("run {}", program.display()))?;
-    let said = String::from_utf8_lossy(&said.stdout);
-    // On lossy disks `ottla-fault` runs the nodes. It is the same build under another name.
-    let version = said
-        .trim()
-        .split_once(' ')
-        .map_or("", |(_, version)| version);
-    Ok(format!("ottla {version}"))
 }
 
 /// Checks that an intact cluster without clients goes quiet, so that brokers send the controller

@@ -331,6 +331,13 @@ pub const ALL: &[Scenario] = &[
         ..DEFAULT
     },
     Scenario {
+        name: "disk-hiccup",
+        about: "syncs of a leader hang for some seconds, on one of its disks or on both, and nothing else fails",
+        faults: &[Fault::Disk],
+        draw: disk_hiccup,
+        ..DEFAULT
+    },
+    Scenario {
         name: "failing-disk",
         about: "syncs of one node fail; it comes back with a disk that works",
         faults: &[Fault::Disk, Fault::Power],
@@ -402,6 +409,16 @@ pub const ALL: &[Scenario] = &[
         must_meet: &[met::MOVE, met::LEADER_CHANGE],
         weight: 2,
         draw: moves,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "moves-and-power-loss",
+        about: "all nodes lose their power during or just after a move, with a sync before each answer to a producer",
+        faults: &[Fault::Move, Fault::Power],
+        must_meet: &[met::MOVE, met::POWER_CUT],
+        flushes_on_ack: true,
+        is_mixed: false,
+        draw: moves_and_power_loss,
         ..DEFAULT
     },
     Scenario {
@@ -825,6 +842,20 @@ fn hanging_disk(draft: &mut Draft<'_>) {
     draft.step(Step::Mend).step(Step::AwaitWhole);
 }
 
+fn disk_hiccup(draft: &mut Draft<'_>) {
+    let key = draft.key();
+    let fault = if draft.rng.chance(50) {
+        Disk::HangSyncs
+    } else {
+        Disk::HangAllSyncs
+    };
+    draft.step(Step::AwaitWhole).step(Step::SpreadLeaders);
+    draft.wait(200, 1000);
+    draft.step(Step::Order([Role::Leader(key), Role::Any]));
+    draft.step(Step::Disk(A, fault)).wait(3000, 8000);
+    draft.step(Step::Mend).step(Step::AwaitWhole);
+}
+
 fn failing_disk(draft: &mut Draft<'_>) {
     let role = important(draft);
     draft.step(Step::AwaitWhole);
@@ -938,6 +969,17 @@ fn moves(draft: &mut Draft<'_>) {
     }
     draft.step(Step::MoveBack).wait(0, 300);
     draft.step(Step::Kill(B)).wait(0, 1000);
+    draft.step(Step::Mend).step(Step::AwaitWhole);
+}
+
+fn moves_and_power_loss(draft: &mut Draft<'_>) {
+    draft.step(Step::AwaitWhole).step(Step::Move);
+    if draft.rng.chance(50) {
+        draft.wait(0, 200);
+    } else {
+        draft.wait(500, 2000);
+    }
+    power_loss(draft);
     draft.step(Step::Mend).step(Step::AwaitWhole);
 }
 

@@ -2,8 +2,9 @@
 //! replaced.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 
 use super::network::{NetworkKind, obstacle_to_delays};
 use super::plan::{self, Fault};
@@ -18,7 +19,8 @@ pub(super) struct Setup {
     pub(super) scenarios: Vec<&'static Scenario>,
     pub(super) must_meet: Vec<&'static str>,
     pub(super) network: NetworkKind,
-    /// `ottla-fault` of the same build as the nodes, if their disks lose what was not synced.
+    /// The `ottla-fault` beside the named program, which runs the nodes if their disks lose what
+    /// was not synced. It may be of another build.
     pub(super) lossy: Option<PathBuf>,
     /// The path of libfaketime, which makes wall clocks jump.
     pub(super) faketime: Option<PathBuf>,
@@ -110,12 +112,27 @@ impl Setup {
         self.scenarios.iter().any(|scenario| scenario.needs_a_spare)
     }
 
+    /// Whether nodes run the older release for a while.
+    pub(super) fn has_upgrades(&self) -> bool {
+        let mut scenarios = self.scenarios.iter();
+        scenarios.any(|scenario| scenario.faults.contains(&Fault::Upgrade))
+    }
+
     /// Whether producers are answered only after syncs.
     pub(super) fn flushes_on_ack(&self) -> bool {
         self.scenarios
             .iter()
             .any(|scenario| scenario.flushes_on_ack)
     }
+}
+
+/// The name and version that a program reports, and its path.
+pub(super) fn describe_build(program: &Path) -> Result<String> {
+    let path = program.display();
+    let said = Command::new(program).arg("--version").output();
+    let said = said.with_context(|| format!("run {path}"))?;
+    let version = String::from_utf8_lossy(&said.stdout);
+    Ok(format!("{} from {path}", version.trim()))
 }
 
 fn check_workload(options: &Options) -> Result<()> {

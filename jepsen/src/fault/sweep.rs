@@ -137,6 +137,17 @@ impl Sweep {
             "wrong clocks need libfaketime (Debian: libfaketime)"
         );
         make_dir(&self.out)?;
+        for (which, program, is_slow) in [
+            ("nodes", &programs.ottla, false),
+            ("nodes of slow-disk", &programs.harness, true),
+        ] {
+            if cells
+                .iter()
+                .any(|(.., it)| (*it == Defect::SlowDisk) == is_slow)
+            {
+                writeln!(io::stdout(), "{which}: {}", setup::describe_build(program)?)?;
+            }
+        }
         print_row(
             "role",
             "fault",

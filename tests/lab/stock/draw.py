@@ -14,6 +14,13 @@ QUIET = "refunds"
 #: Every transaction writes to both of these.
 ACCOUNTS = ["debits", "credits"]
 TOPICS = [BUSY, QUIET, *ACCOUNTS]
+#: Has one replica and no `flush.on.ack`. Its records are written and synced before the faults, so only a move can put them at risk.
+ARCHIVE = "archive"
+#: The scenario in which the topics move whenever the harness moves its own.
+MOVES = "moves-and-power-loss"
+HICCUP = "disk-hiccup"
+#: The scenarios, with how often each is drawn.
+SCENARIOS = {"random": 4, "power-loss": 1, "rolling-restart": 1, HICCUP: 2, MOVES: 2}
 PARTITIONS = 3
 SHORT_EXPIRATION_S = 4
 #: A partition has surely forgotten a producer after this time, if the expiration is short.
@@ -37,6 +44,9 @@ class Plan:
     #: The coordinators' topics that get `flush.on.ack=false`. This shows whether a run notices a coordinator that forgets.
     exempt_topics: list[str] = field(default_factory=list)
 
+    def topics(self) -> list[str]:
+        return [*TOPICS, ARCHIVE] if self.scenario == MOVES else TOPICS
+
     def node_settings(self) -> list[str]:
         settings = [f"offsets.topic.num.partitions={PARTITIONS}", f"transaction.state.log.num.partitions={PARTITIONS}"]
         if self.forgets_producers:
@@ -56,10 +66,10 @@ NOT_IDEMPOTENT = ProducerSettings("all", idempotent=False)
 LEADER_ONLY = ProducerSettings("1", idempotent=False)
 
 
-def plan(seed: int) -> Plan:
+def plan(seed: int, scenarios: dict[str, int] = SCENARIOS) -> Plan:
     rng = random.Random(seed)
-    scenario = rng.choices(["random", "power-loss", "rolling-restart"], weights=[4, 1, 1])[0]
-    if scenario == "power-loss":
+    scenario = rng.choices(list(scenarios), weights=list(scenarios.values()))[0]
+    if scenario in ("power-loss", MOVES):
         # Other topics promise nothing when all nodes lose power, so the applications use only the durable ones.
         durable = rng.choice([TOPICS, ACCOUNTS, [BUSY, QUIET]])
         used = durable

@@ -85,3 +85,5 @@ class History:
     stored: list[Stored] = field(default_factory=list)
     #: The partitions that `read_committed` could not read to their end.
     unreadable: list[tuple[str, int]] = field(default_factory=list)
+    #: How often a partition of the archive was found on another node than before.
+    finished_moves: int = 0

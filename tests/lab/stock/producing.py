@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 from lab.clients import Client
 from lab.stock import draw
-from lab.stock.draw import ACCOUNTS, BUSY, FORGOTTEN_AFTER_S, IDEMPOTENT, PARTITIONS, QUIET, ProducerSettings
+from lab.stock.draw import ACCOUNTS, ARCHIVE, BUSY, FORGOTTEN_AFTER_S, IDEMPOTENT, LEADER_ONLY, PARTITIONS, QUIET, ProducerSettings
 from lab.stock.history import History, Producer, Record, Transaction
 from lab.stock.remote import CallHangs, RemoteProducer
 
@@ -17,6 +17,7 @@ SENDS_PER_BURST = 4
 #: Longer than any library lingers by default, so that each send of a burst can become a batch of its own.
 BETWEEN_SENDS_S = 0.012
 PENDING_MAX = 50
+ARCHIVED_PER_PARTITION = 10
 RETRY_PAUSE_S = 0.5
 EVERY_PARTITION = list(itertools.product([BUSY, QUIET], range(PARTITIONS)))
 
@@ -33,6 +34,16 @@ class Applications:
         """One idempotent producer meets all faults."""
         with self.opened(IDEMPOTENT) as producer:
             write_orders(producer, rng, self.faults_are_over.is_set)
+
+    def write_with_acks_1_throughout(self, rng: random.Random) -> None:
+        with self.opened(LEADER_ONLY) as producer:
+            write_orders(producer, rng, self.faults_are_over.is_set)
+
+    def fill_archive(self) -> None:
+        with self.opened(IDEMPOTENT) as producer:
+            for _ in range(ARCHIVED_PER_PARTITION):
+                while not are_acknowledged(producer, producer.send([(ARCHIVE, partition) for partition in range(PARTITIONS)])):
+                    time.sleep(RETRY_PAUSE_S)
 
     def write_with_new_producers(self, rng: random.Random) -> None:
         while not self.faults_are_over.is_set():

@@ -12,7 +12,7 @@ from lab.clients import drivers
 from lab.proof import PATIENCE, Failed, wait_for
 from lab.stock import topics
 from lab.stock.consuming import Consumers
-from lab.stock.draw import BUSY, Plan
+from lab.stock.draw import ARCHIVE, BUSY, MOVES, Plan
 from lab.stock.history import History, Step
 from lab.stock.producing import Applications
 from lab.stock.remote import OutOfPatience
@@ -35,6 +35,7 @@ class Run:
         self.jobs: list[Future[None]] = []
         self.writers: list[Applications] = []
         self.groups: list[Consumers] = []
+        self.archive_leaders: list[int | None] = []
 
     def start(self) -> None:
         """Returns when every library has written, and its group has read."""
@@ -49,10 +50,16 @@ class Run:
                 self.start_application(writer.transfer_throughout)
             if self.plan.has_orders:
                 self.start_application(writer.write_throughout)
+                if self.plan.scenario not in ("power-loss", MOVES):
+                    self.start_application(writer.write_with_acks_1_throughout)
                 group = Consumers(writer.driver, self.bootstrap, self.directory, self.fork_rng())
                 group.add_member()
                 self.groups.append(group)
         wait_for("every application works", self.does_all_work, pause=0.2)
+        if self.plan.scenario == MOVES:
+            for writer in self.writers:
+                writer.fill_archive()
+            topics.exempt_from_flushes(self.bootstrap, ARCHIVE)
         for topic in self.plan.exempt_topics:
             topics.exempt_from_flushes(self.bootstrap, topic)
         for group in self.groups:
@@ -74,9 +81,21 @@ class Run:
         for line in lines:
             name, _, value = line.strip().partition(" ")
             self.history.steps.append(Step(time.monotonic(), name, value))
+            if name == "move" and self.plan.scenario == MOVES:
+                self.start_application(self.move_topics)
             if name == "finish":
                 return
         raise Failed("the harness has exited during the faults")
+
+    def move_topics(self, rng: random.Random) -> None:
+        self.count_finished_moves()
+        topics.move(self.bootstrap, self.archive_leaders, rng)
+
+    def count_finished_moves(self) -> None:
+        leaders = topics.archive_leaders(self.bootstrap)
+        pairs = zip(self.archive_leaders, leaders)
+        self.history.finished_moves += sum(old is not None and new not in (old, None) for old, new in pairs)
+        self.archive_leaders = leaders
 
     def finish(self) -> History:
         self.faults_are_over.set()
@@ -89,7 +108,9 @@ class Run:
                 job.result()
         for writer in self.writers:
             writer.driver.kill()
-        self.history.stored, self.history.unreadable = topics.read_committed(self.bootstrap)
+        if self.plan.scenario == MOVES:
+            self.count_finished_moves()
+        self.history.stored, self.history.unreadable = topics.read_committed(self.bootstrap, self.plan.topics())
         due = {(one.partition, one.offset) for one in self.history.stored if one.topic == BUSY}
         # The judge names the records that a group has not processed.
         with contextlib.suppress(Failed):

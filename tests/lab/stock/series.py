@@ -57,7 +57,7 @@ def run_in_harness(plan: Plan, settings: Sequence[str], **options: object) -> tu
     lines = done.stdout.splitlines()
     if done.returncode not in RESULTS:
         return "not run", lines
-    findings = ("the clients' history", "MISSING HERE", "scenario", "beside", "PROBLEM", "NOT MET")
+    findings = ("nodes:", "the clients' history", "MISSING HERE", "scenario", "beside", "PROBLEM", "NOT MET")
     return RESULTS[done.returncode], [line for line in lines if line.startswith(findings)]
 
 

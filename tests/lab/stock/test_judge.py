@@ -65,6 +65,12 @@ class Rules(ValidRun):
         self.history.steps[0] = Step(10, "stop", "[1]")
         self.assert_broken("lost")
 
+    def test_acks_1_may_not_lose_while_a_disk_hangs(self) -> None:
+        self.writer.settings = LEADER_ONLY
+        self.logs[QUIET].pop()
+        self.history.steps[0] = Step(10, "hang-syncs", "[1]")
+        self.assert_broken("lost")
+
     def test_acks_1_may_not_lose_after_the_recovery(self) -> None:
         self.writer.settings = LEADER_ONLY
         self.writer.records.append(Record(QUIET, 0, "late", sent_at=15, answered_at=16, offset=2))

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import random
 import time
 from collections.abc import Iterator
 
@@ -10,7 +11,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from lab import calls, wire
 from lab.proof import PATIENCE, wait_for
-from lab.stock.draw import BUSY, PARTITIONS, TOPICS, Plan
+from lab.stock.draw import ARCHIVE, BUSY, PARTITIONS, TOPICS, Plan
 from lab.stock.history import Stored
 
 ALL_PARTITIONS = list(itertools.product(TOPICS, range(PARTITIONS)))
@@ -37,6 +38,8 @@ def create(bootstrap: str, plan: Plan) -> None:
         if topic in plan.durable_topics:
             config["flush.on.ack"] = "true"
         wanted.append(NewTopic(topic, PARTITIONS, replica_assignment=replicas, config=config))
+    if ARCHIVE in plan.topics():
+        wanted.append(NewTopic(ARCHIVE, PARTITIONS, replica_assignment=[[node] for node in NODES], config={"flush.on.ack": "true"}))
     admin = AdminClient({"bootstrap.servers": bootstrap})
     for created in admin.create_topics(wanted).values():
         created.result()
@@ -47,6 +50,18 @@ def exempt_from_flushes(bootstrap: str, topic: str) -> None:
     resource = ConfigResource(ResourceType.TOPIC, topic, incremental_configs=[setting])
     admin = AdminClient({"bootstrap.servers": bootstrap})
     admin.incremental_alter_configs([resource])[resource].result()
+
+
+def archive_leaders(bootstrap: str) -> list[int | None]:
+    return [wire.leader_at(addresses(bootstrap)[0], ARCHIVE, partition) for partition in range(PARTITIONS)]
+
+
+def move(bootstrap: str, archive: list[int | None], rng: random.Random) -> None:
+    """Gives each partition of the archive another node than in `archive`, and the other partitions two or three nodes."""
+    # The node may lose its power meanwhile.
+    with contextlib.suppress(*calls.FAILURES), calls.Connection(rng.choice(addresses(bootstrap)), "mover", timeout=2) as connection:
+        connection.ask(calls.reassign([ARCHIVE], [[rng.choice([node for node in NODES if node != leader])] for leader in archive]))
+        connection.ask(calls.reassign(TOPICS, [rng.sample(NODES, rng.choice([2, 3])) for _ in range(PARTITIONS)]))
 
 
 def leaders(bootstrap: str) -> list[int | None]:
@@ -79,15 +94,16 @@ def reader(bootstrap: str, isolation: str) -> Iterator[Consumer]:
         yield consumer
 
 
-def read_committed(bootstrap: str) -> tuple[list[Stored], list[tuple[str, int]]]:
+def read_committed(bootstrap: str, topics: list[str] = TOPICS) -> tuple[list[Stored], list[tuple[str, int]]]:
     """Returns all committed records, and the partitions whose high watermark the reader did not reach."""
+    partitions = list(itertools.product(topics, range(PARTITIONS)))
     with reader(bootstrap, "read_uncommitted") as consumer:
-        ends = {key: consumer.get_watermark_offsets(TopicPartition(*key), PATIENCE)[1] for key in ALL_PARTITIONS}
+        ends = {key: consumer.get_watermark_offsets(TopicPartition(*key), PATIENCE)[1] for key in partitions}
     stored = []
-    unread = set(ALL_PARTITIONS)
+    unread = set(partitions)
     until = time.monotonic() + READ_WITHIN_S
     with reader(bootstrap, "read_committed") as consumer:
-        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for topic, partition in ALL_PARTITIONS])
+        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for topic, partition in partitions])
         while unread and time.monotonic() < until:
             message = consumer.poll(1)
             if message is None:

@@ -5,10 +5,10 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 
 from lab.stock import judge, library_faults
-from lab.stock.draw import QUIET, SHORT_EXPIRATION_S
+from lab.stock.draw import HICCUP, LEADER_ONLY, MOVES, QUIET, SHORT_EXPIRATION_S
 from lab.stock.history import History, Producer, Record, Step
 
-FAULTS = judge.UNPLANNED | {"stop", "cut-clients"}
+FAULTS = judge.UNPLANNED | {"stop", "cut-clients", "hang-syncs"}
 
 
 def verdict(history: History) -> Iterator[str]:
@@ -45,6 +45,13 @@ def coverage(history: History, library: str) -> dict[str, int]:
         counts["producers forgotten after the faults"] = sum(was_forgotten(producer) for producer in calm)
     else:
         counts["faults with overlapping sends"] = faults_with_overlapping_sends(history.steps, producers)
+    if history.plan.scenario == HICCUP:
+        records = [record for producer in producers if producer.settings == LEADER_ONLY for record in producer.records]
+        periods = list(fault_periods(history.steps))
+        counts["acks=1 records acknowledged while a disk hung"] = sum(
+            record.is_acknowledged and any(begin <= judge.pending_until(record) <= end for begin, end in periods) for record in records)
+    if history.plan.scenario == MOVES:
+        counts["finished moves of old records"] = history.finished_moves
     if history.plan.has_transactions:
         counts["commits"] = sum(one.outcome == "committed" for producer in producers for one in producer.transactions)
     if history.plan.has_orders:
