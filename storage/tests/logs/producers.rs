@@ -173,7 +173,6 @@ impl Node {
         self.log.truncate_to(end, self.bench.clock.wall()).unwrap();
         self.bench.dir.run_pending();
         assert!(self.log.is_ready());
-        self.log.assign_epoch(epoch(1));
     }
 }
 
@@ -264,6 +263,7 @@ fn a_truncation_to_the_log_start_keeps_the_producers_of_deleted_records() {
         assert_eq!(producers_of(&node.log), expected, "{removes_segment}");
         node.bench.dir.run_pending();
         assert_eq!(producers_of(&node.after_kill().log), expected);
+        node.log.assign_epoch(epoch(1));
         node.send(1);
         assert_eq!(
             producers_of(&node.after_kill().log),
