@@ -53,6 +53,22 @@ fn write(lab: &Lab, values: &[&str]) {
     );
 }
 
+fn set_start_offset(lab: &Lab, start_offset: i64) -> ErrorCode {
+    let partitions = vec![AlterShareGroupOffsetsRequestPartition {
+        partition_index: 0,
+        start_offset,
+    }];
+    let request = AlterShareGroupOffsetsRequest {
+        group_id: "g".into(),
+        topics: vec![AlterShareGroupOffsetsRequestTopic {
+            topic_name: "t".into(),
+            partitions,
+            copies: Vec::new(),
+        }],
+    };
+    lab.connect(1).call(0, &request, |it| it.error_code)
+}
+
 #[track_caller]
 fn await_counts(lab: &Lab, expected: [i64; 4]) {
     until_answer(|| counts(lab), |it| *it == Some((expected, String::new())));
@@ -200,19 +216,7 @@ fn c4_a_reset_reaches_a_session_that_stayed_open_and_new_partitions_start_at_0()
         one.fetch(9, 50).records == ["a1", "b1"]
     });
     one.acknowledge(0, &[ACCEPT, ACCEPT]);
-    let partitions = vec![AlterShareGroupOffsetsRequestPartition {
-        partition_index: 0,
-        start_offset: 1,
-    }];
-    let reset = AlterShareGroupOffsetsRequest {
-        group_id: "g".into(),
-        topics: vec![AlterShareGroupOffsetsRequestTopic {
-            topic_name: "t".into(),
-            partitions,
-            copies: Vec::new(),
-        }],
-    };
-    let reset = || lab.connect(1).call(0, &reset, |it| it.error_code);
+    let reset = || set_start_offset(&lab, 1);
     assert_eq!(reset(), ErrorCode::NonEmptyGroup);
     beat(&lab, "one", -1);
     assert_eq!(reset(), ErrorCode::None);

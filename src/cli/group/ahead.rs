@@ -119,13 +119,13 @@ impl Ahead {
             );
         }
         let exception = if self.offsets.lost_from().is_some() {
-            "if the group uses Sarama, which commits outdated epochs"
+            "the group uses Sarama, which commits outdated epochs"
         } else {
-            "if records were written since the loss"
+            "records were written since the loss"
         };
         format!(
-            "stop the group's members, and run `{command}`; {exception}, use --to-datetime with the \
-             time of the loss instead"
+            "stop the group's members; if {exception}, reset it with --to-datetime and the time of \
+             the loss, and otherwise run `{command}`"
         )
     }
 }

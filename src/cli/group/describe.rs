@@ -223,7 +223,12 @@ async fn describe(client: &mut Client, name: &str) -> Result<Option<GroupDescrip
             row.counts = Some(found.map(|one| one.counts).unwrap_or_default());
         }
     }
-    let survey = mark_partitions_ahead(client, &group, committed, &mut partitions).await;
+    // A share group finds the new records by itself, and a reset would skip them.
+    let survey = if group.is_share() {
+        Survey::default()
+    } else {
+        mark_partitions_ahead(client, &group, committed, &mut partitions).await
+    };
     Ok(Some(GroupDescription {
         survey,
         coordinator: CoordinatorDescription {

@@ -193,12 +193,12 @@ pub(crate) async fn readers_by_topic(
     Ok(readers)
 }
 
-/// Looks among all groups and queues for those that are ahead of their logs.
+/// Looks for the groups that are ahead of their logs. A queue finds the new records by itself.
 pub(crate) async fn ahead_of_logs(client: &mut Client) -> Result<Survey> {
     let query = async |client: &Client, broker: i32| of_broker(client, broker, &[], &[]).await;
     let listing = coordinators::list(client, GROUP_TOPIC, query).await?;
     let mut groups = listing.entries;
-    groups.retain(|it| !it.is_bookmark());
+    groups.retain(|it| !it.is_bookmark() && it.group_type != share::TYPE);
     let mut offsets = offsets_of(client, &groups).await?;
     let mut positions = BTreeMap::new();
     let mut gap = None;

@@ -5,7 +5,9 @@ use ottla::wire::messages::share_fetch::FetchPartition;
 use serde_json::{Value, json};
 
 use super::member::{Member, beat, configure};
-use super::{ACCEPT, DEAD_LETTERS, EARLIEST, REJECT, RELEASE, await_counts, lab, write};
+use super::{
+    ACCEPT, DEAD_LETTERS, EARLIEST, REJECT, RELEASE, await_counts, lab, set_start_offset, write,
+};
 use crate::lab::{Lab, PATIENCE, until, until_answer};
 
 #[track_caller]
@@ -218,4 +220,23 @@ fn c5_a_downgrade_writes_the_whole_progress() {
     let before = size();
     assert!(crate::mirror::downgrade(&lab));
     until_answer(size, |size| *size > before + 9000);
+}
+
+/// After a power failure a queue delivers the new jobs by itself, and the advised reset skipped them.
+#[test]
+fn no_reset_is_advised_for_a_queue_that_is_ahead_of_its_log() {
+    let lab = lab(&[EARLIEST], &["a"]);
+    beat(&lab, "one", 0);
+    beat(&lab, "one", -1);
+    assert!(!set_start_offset(&lab, 50).is_error());
+    let described = lab.json("group describe g");
+    assert_eq!(
+        described["groups"][0]["partitions"][0]["committed_offset"],
+        50
+    );
+    for command in ["doctor", "group describe g"] {
+        let done = lab.try_run(command, "");
+        let said = done.stdout() + &done.stderr();
+        assert!(!said.contains("reset-offsets"), "{said}");
+    }
 }
