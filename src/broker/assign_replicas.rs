@@ -193,8 +193,9 @@ async fn send_reports(
             .unwrap_or(ErrorCode::UnknownServerError);
         is_all &= error == ErrorCode::None;
         // The metadata may lie in the directory that hangs, and would then not bring the news.
-        if error == ErrorCode::None && directory == DIRECTORY_LOST {
-            deposed::depose(broker, image, key);
+        let is_lost = error == ErrorCode::None && directory == DIRECTORY_LOST;
+        if is_lost && deposed::depose(broker, image, key) {
+            broker.contact.record_deposed_in_version(image.version());
         }
         reports.record_result(key, directory, error, at);
     }

@@ -73,10 +73,11 @@ pub struct Contact {
     /// broker's metadata have caught up.
     resumed_at: AtomicTime,
     staleness: Mutex<Staleness>,
-    /// This flag and the next one cache the results of the `Staleness` methods with the same names,
+    /// This flag and the next two cache the results of the `Staleness` methods with the same names,
     /// so that readers need no lock.
     is_stale: AtomicBool,
     has_unapplied_fencing: AtomicBool,
+    has_unapplied_deposal: AtomicBool,
 }
 
 impl Contact {
@@ -91,6 +92,7 @@ impl Contact {
             staleness: Mutex::default(),
             is_stale: AtomicBool::new(false),
             has_unapplied_fencing: AtomicBool::new(false),
+            has_unapplied_deposal: AtomicBool::new(false),
         }
     }
 
@@ -133,6 +135,16 @@ impl Contact {
         self.is_stale() || self.has_unapplied_fencing()
     }
 
+    /// Whether this broker's metadata would send clients to a wrong leader.
+    pub(super) fn has_misleading_metadata(&self) -> bool {
+        self.has_outdated_metadata() || self.has_unapplied_deposal.load(Ordering::Relaxed)
+    }
+
+    /// Records that this broker has lost a partition that it leads in the metadata of `version`.
+    pub(super) fn record_deposed_in_version(&self, version: ImageVersion) {
+        self.update_staleness(|staleness| staleness.record_deposed_in_version(version));
+    }
+
     /// Sets whether this node is *deaf*: other nodes answer its calls, but none of their calls
     /// reach it.
     pub fn set_deaf(&self, is_deaf: bool) {
@@ -170,6 +182,8 @@ impl Contact {
         self.is_stale.store(staleness.is_stale(), Ordering::Relaxed);
         self.has_unapplied_fencing
             .store(staleness.has_unapplied_fencing(), Ordering::Relaxed);
+        self.has_unapplied_deposal
+            .store(staleness.has_unapplied_deposal(), Ordering::Relaxed);
     }
 
     fn process_pause_threshold(&self) -> Duration {

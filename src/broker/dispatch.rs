@@ -234,7 +234,7 @@ impl Dispatcher {
 /// Decides whether to refuse the request, forward it to the controller, or handle it on this node.
 fn route(cx: Context, body: Body) -> Reply {
     if matches!(cx.api, ApiKey::Metadata | ApiKey::FindCoordinator)
-        && cx.broker.contact.has_outdated_metadata()
+        && cx.broker.contact.has_misleading_metadata()
         && !cx.has_ottla_client_id()
     {
         // Close the connection, so that the client gets current metadata from another broker.

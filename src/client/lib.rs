@@ -40,6 +40,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_wire::api::ApiKey;
+use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use tokio::time::{Instant, sleep};
 
@@ -66,6 +67,8 @@ pub use self::security::{Security, tls_way_out};
 
 /// Between two tries of something that may soon succeed.
 pub const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// How long the client waits for metadata from a broker that it asks in a former leader's place.
+const OTHER_BROKER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -74,6 +77,9 @@ pub struct Client {
     /// In the order the user named them; the one that answered last stands first.
     bootstrap: Vec<Arc<Link>>,
     brokers: BTreeMap<i32, Arc<Link>>,
+    /// The last broker that has refused a request as a former leader. Metadata come from another
+    /// broker, until that one fails to answer.
+    former_leader: Option<i32>,
 }
 
 /// Which topics to ask for.
@@ -101,6 +107,7 @@ impl Client {
             timeout,
             bootstrap: bootstrap.into_iter().map(link).collect(),
             brokers: BTreeMap::new(),
+            former_leader: None,
             security,
         }
     }
@@ -245,7 +252,10 @@ impl Client {
             allow_auto_topic_creation: may_create,
             ..MetadataRequest::default()
         };
-        let answer = self.call_known(&request).await?;
+        let answer = match self.call_other_than_former_leader(&request).await {
+            Some(answer) => answer,
+            None => self.call_known(&request).await?,
+        };
         let response = answer.decode()?;
         let metadata = Metadata::of(&response);
         self.adopt(&metadata);
@@ -253,6 +263,23 @@ impl Client {
             response.cluster_id.unwrap_or_default().into_owned(),
             metadata,
         ))
+    }
+
+    /// Reports an error that `leader` has returned for a partition. If it no longer leads, further
+    /// metadata come from another broker, because its own may be stuck behind a disk that hangs.
+    pub fn note_refusal(&mut self, leader: i32, code: ErrorCode) {
+        if code == ErrorCode::NotLeaderOrFollower {
+            self.former_leader = Some(leader);
+        }
+    }
+
+    async fn call_other_than_former_leader<R: Call>(&mut self, request: &R) -> Option<Answer<R>> {
+        let former = self.former_leader.take()?;
+        let (_, link) = self.brokers.iter().find(|(id, _)| **id != former)?;
+        let call = tokio::time::timeout(OTHER_BROKER_WAIT_MAX, link.call(request));
+        let answer = call.await.ok()?.ok()?;
+        self.former_leader = Some(former);
+        Some(answer)
     }
 
     /// As `metadata`, for the first question of a command that is to live through a restart of the

@@ -150,12 +150,20 @@ impl Client {
         for (leader, group) in by_leader {
             let request = request(&group, at, isolation, timeout_ms);
             let link = self.broker(leader);
-            calls.spawn(async move { query_leader(&*link?, &request, group).await });
+            calls.spawn(async move {
+                let found = query_leader(&*link?, &request, group).await?;
+                Ok((leader, found))
+            });
         }
         while let Some(done) = calls.join_next().await {
             // A panic in a task is ours: it goes on here.
             match done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())) {
-                Ok(found) => asked.answers.extend(found),
+                Ok((leader, found)) => {
+                    for code in found.values().filter_map(|it| it.err()) {
+                        self.note_refusal(leader, code);
+                    }
+                    asked.answers.extend(found);
+                }
                 Err(error) => {
                     asked.failure.get_or_insert(error);
                 }

@@ -22,6 +22,9 @@ pub(super) struct Staleness {
     /// The newest metadata version in which this broker is fenced, according to the reports of
     /// other nodes.
     fenced_in: ImageVersion,
+    /// The newest version that is known to name this broker as the leader of a partition that it has
+    /// lost.
+    deposed_in: Option<ImageVersion>,
     /// Whether calls from other nodes fail to reach this node, in which case metadata changes
     /// cannot reach it either.
     is_deaf: bool,
@@ -46,6 +49,14 @@ impl Staleness {
 
     pub(super) fn is_fenced_after(&self, version: ImageVersion) -> bool {
         version < self.fenced_in
+    }
+
+    pub(super) fn has_unapplied_deposal(&self) -> bool {
+        Some(self.applied) <= self.deposed_in
+    }
+
+    pub(super) fn record_deposed_in_version(&mut self, version: ImageVersion) {
+        self.deposed_in = self.deposed_in.max(Some(version));
     }
 
     pub(super) fn record_applied_version(&mut self, version: ImageVersion) {

@@ -208,7 +208,12 @@ impl Worker<'_> {
             }
             match self.visit(leader, id_partitions, wait, printer).await {
                 Ok(has_some) => has_records |= has_some,
-                Err(error) if may_pass(&error) => failure = Some(error),
+                Err(error) if may_pass(&error) => {
+                    if let Some(ClientError::Told { code, .. }) = error.downcast_ref() {
+                        self.client.note_refusal(leader, *code);
+                    }
+                    failure = Some(error);
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -390,6 +390,9 @@ impl Reader {
                 Ok(())
             }
             code if code.is_retriable() => {
+                if let Some((_, leader)) = self.leader_of(&wanted.key()) {
+                    self.client.note_refusal(leader, code);
+                }
                 self.failed(wanted, &format_args!("{wanted}: {}", Said(code)))
             }
             code => bail!("{wanted}: {}", Said(code)),

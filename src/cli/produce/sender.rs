@@ -447,7 +447,12 @@ impl Sender {
                 self.summary.refused(records, &text());
                 source.refused(&text())?;
             }
-            code if code.is_retriable() => self.retry(partition, &text(), now)?,
+            code if code.is_retriable() => {
+                if let Some(leader) = self.leader_of(partition) {
+                    self.client.note_refusal(leader, code);
+                }
+                self.retry(partition, &text(), now)?;
+            }
             code => {
                 if self.transaction.is_some() {
                     check_fenced(code)?;

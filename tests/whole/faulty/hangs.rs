@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use ottla::wire::messages::metadata::MetadataRequest;
 use rustix::process::Signal;
 
 use crate::lab::client::Client;
 use crate::lab::records::{PRODUCE_VERSION, batch, produce_request};
-use crate::lab::run::{against, signal};
+use crate::lab::run::{against, run_against, signal};
 use crate::lab::{IDS, Lab, assert_says, until};
 use crate::repair::{create, until_in_sync};
 use crate::share::member::Member;
@@ -103,7 +104,22 @@ fn assert_gives_way(lab: &Lab) {
     until("the leader refuses a fetch", || {
         fetch(&mut client) == ErrorCode::NotLeaderOrFollower
     });
-    lab.until_written(1);
+    let metadata = MetadataRequest::default();
+    assert_eq!(
+        client.try_call(12, &metadata, |_| ()),
+        None,
+        "it names itself"
+    );
+    // The command knows only the former leader.
+    let former = lab.address(LEADER).to_string();
+    run_against(
+        &former,
+        "produce t --no-idempotence --timeout 15s",
+        "last\n",
+    )
+    .succeeded();
+    let read = run_against(&former, "consume t --offset 0 -n 1 --timeout 15s", "");
+    assert_eq!(read.succeeded(), "value\n");
 
     let records = recover(lab, change, &IDS);
     acknowledged.retain(|value| !records.contains(value));
