@@ -72,11 +72,11 @@ mod tests {
     use super::simulated::Simulated;
     use super::*;
 
-    /// R12. In these seeds, a follower could join the ISR between moving its log start back and
-    /// reporting the hole.
+    /// R12. In these seeds, a follower moves its log start back. It must not join the ISR before it
+    /// has reported the hole.
     #[test]
     fn a_follower_that_copies_records_again_joins_the_isr_only_with_them() {
-        for seed in [1059, 1069] {
+        for seed in [153, 584] {
             let outcome = <Plan as Simulated>::draw(seed, 300).play(false);
             assert_eq!(outcome.violation, None);
             assert!(outcome.counts.of("deleted records copied again") > 0);
