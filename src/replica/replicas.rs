@@ -411,7 +411,7 @@ impl Replicas {
             partition_epoch: partition.partition_epoch,
             unclean_epoch: partition.unclean_epoch,
             is_recovering: partition.recovery_state == RecoveryState::Recovering,
-            is_replaced: assigned == DIRECTORY_DAMAGED && partition.leader.is_some(),
+            is_replaced: is_replaced(partition, self.me),
             membership: isr_membership(partition, self.me),
         }));
         self.send_to_fetchers(match partition.leader {
@@ -667,6 +667,13 @@ pub struct PartitionChange<'a> {
 fn directory_of(partition: &PartitionImage, broker: BrokerId) -> DirectoryId {
     let named = partition.directory_of(broker);
     named.unwrap_or(DIRECTORY_UNASSIGNED)
+}
+
+/// See [`FollowerMetadata::is_replaced`]. The controller keeps a damaged replica in the ISR or the
+/// ELR if no other member can lead, for example while the leader shuts down.
+fn is_replaced(partition: &PartitionImage, broker: BrokerId) -> bool {
+    let is_eligible = partition.isr.contains(&broker) || partition.elr.contains(&broker);
+    partition.is_damaged(broker) && partition.leader.is_some() && !is_eligible
 }
 
 fn isr_membership(partition: &PartitionImage, broker: BrokerId) -> IsrMembership {

@@ -70,8 +70,8 @@ pub(crate) struct FollowerMetadata {
     pub(crate) unclean_epoch: Option<LeaderEpoch>,
     /// Whether the leader was elected from outside the ISR and the ELR, and may lack records.
     pub(crate) is_recovering: bool,
-    /// Whether the controller has marked this replica as damaged, and another replica is the
-    /// leader. If so, this replica cannot be elected.
+    /// Whether the controller has marked this replica as damaged, it is in neither the ISR nor the
+    /// ELR, and another replica is the leader. If so, this replica cannot be elected.
     pub(crate) is_replaced: bool,
     pub(crate) membership: IsrMembership,
 }

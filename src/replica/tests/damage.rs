@@ -160,7 +160,19 @@ fn a_damaged_log_end_is_truncated_only_once_the_replica_cannot_be_elected() {
     let records = world.damage_as_follower(2);
     world.apply_fetch_response(empty_fetch_response());
     assert_eq!(world.replica_log_status().log_end, 3.into());
-    world.become_follower(2, |partition| partition.directories[0] = DIRECTORY_DAMAGED);
+    // The controller can still elect a damaged replica that it has left in the ISR or the ELR.
+    let keep_eligible: [fn(&mut PartitionImage); 2] = [
+        |partition| partition.isr.push(LOCAL_BROKER),
+        |partition| partition.elr.push(LOCAL_BROKER),
+    ];
+    for (epoch, keep) in (2..).zip(keep_eligible) {
+        world.become_follower(epoch, |partition| {
+            partition.directories[0] = DIRECTORY_DAMAGED;
+            keep(partition);
+        });
+        assert_eq!(world.replica_log_status().log_end, 3.into(), "{epoch}");
+    }
+    world.become_follower(4, |partition| partition.directories[0] = DIRECTORY_DAMAGED);
     let Condition {
         log_end,
         holes,
