@@ -24,8 +24,8 @@ use ottla_wire::messages::assign_replicas_to_dirs::{
 };
 use ottla_wire::reader::Reader;
 
+use super::Broker;
 use super::controller_channel::ControllerChannel;
-use super::{Broker, deposed};
 
 /// The pause after a request that failed, completely or in part.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -193,12 +193,12 @@ async fn send_reports(
             .unwrap_or(ErrorCode::UnknownServerError);
         is_all &= error == ErrorCode::None;
         // The metadata may lie in the directory that hangs, and would then not bring the news.
-        let is_lost = error == ErrorCode::None && directory == DIRECTORY_LOST;
-        if is_lost && deposed::depose(broker, image, key) {
-            broker.contact.record_deposed_in_version(image.version());
+        if error == ErrorCode::None && directory == DIRECTORY_LOST {
+            broker.deposals.lock().record_loss(image, key);
         }
         reports.record_result(key, directory, error, at);
     }
+    broker.update_deposals();
     is_all
 }
 

@@ -3,53 +3,111 @@
 //!
 //! A deposed leader refuses its waiting writes and its fetches, so that its clients look for the
 //! new leader. A partition that no other replica can lead is left alone, because its readers have
-//! nowhere else to go.
+//! nowhere else to go. That includes a partition whose other replicas get no metadata either.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_metadata::{BrokerId, ImageVersion, MetadataImage, PartitionImage};
+use ottla_platform::collect::CollectTree as _;
 use ottla_replica::{Replica, ReplicaKey};
+use ottla_storage::LeaderEpoch;
 
 use super::Broker;
 
-/// The leaders that were deposed because the broker has heard of its fence.
+/// What this broker has heard of the end of its leaderships.
 #[derive(Debug, Default)]
-pub(super) struct FencedLeaders {
-    /// The version of the metadata in which they led.
-    version: Option<ImageVersion>,
-    replicas: Vec<Arc<Replica>>,
+pub(super) struct Deposals {
+    /// The version of each other node's metadata.
+    versions: BTreeMap<BrokerId, ImageVersion>,
+    /// The leaderships that a report of a lost replica has ended, and that are not deposed yet.
+    lost: BTreeMap<ReplicaKey, LeaderEpoch>,
+    /// The leaders that were deposed because the broker has heard of its fence.
+    fenced: Vec<Arc<Replica>>,
+    /// What the last update acted on.
+    judged: Option<Facts>,
 }
 
-impl FencedLeaders {
-    /// Deposes all leaders while the broker knows of a fence that its metadata lack. Withdraws that
-    /// afterwards, because the news may have come from a node whose metadata had diverged.
+#[derive(Debug, PartialEq, Eq)]
+struct Facts {
+    /// The version of this broker's metadata.
+    version: ImageVersion,
+    /// Whether newer metadata have fenced this broker.
+    is_fenced: bool,
+    /// The nodes that have newer metadata.
+    ahead: BTreeSet<BrokerId>,
+}
+
+impl Deposals {
+    pub(super) fn record_version(&mut self, node: BrokerId, version: ImageVersion) {
+        self.versions.insert(node, version);
+    }
+
+    /// Records that the controller has accepted the loss of a replica. `image` must be older than
+    /// that.
+    pub(super) fn record_loss(&mut self, image: &MetadataImage, key: ReplicaKey) {
+        if let Some(partition) = partition_of(image, key) {
+            self.lost.insert(key, partition.leader_epoch);
+            self.judged = None;
+        }
+    }
+
+    /// Deposes the leaders of lost replicas, and all leaders while the broker knows of a fence that
+    /// its metadata lack. Withdraws the latter afterwards, because the news may have come from a
+    /// node whose metadata had diverged.
     pub(super) fn update(&mut self, broker: &Broker) {
         let image = broker.metadata.image();
         let version = image.version();
         if !broker.contact.has_unapplied_fencing() {
-            for replica in std::mem::take(self).replicas {
+            for replica in std::mem::take(&mut self.fenced) {
                 replica.set_deposed(None);
             }
-        } else if broker.contact.is_fenced_after(version) && self.version != Some(version) {
-            let mut replicas = broker.replicas.all();
-            replicas.retain(|replica| depose(broker, &image, replica.key()));
-            *self = Self {
-                version: Some(version),
-                replicas,
-            };
         }
+        let ahead = self.versions.iter().filter(|(_, other)| **other > version);
+        let facts = Facts {
+            version,
+            is_fenced: broker.contact.is_fenced_after(version),
+            ahead: ahead.map(|(id, _)| *id).collect_tree(),
+        };
+        if self.judged.as_ref() == Some(&facts) {
+            return;
+        }
+        if facts.is_fenced {
+            self.fenced = broker.replicas.all();
+            self.fenced
+                .retain(|replica| depose(broker, &image, &facts.ahead, replica.key()));
+        }
+        self.lost.retain(|key, epoch| {
+            let is_current = partition_of(&image, *key)
+                .is_some_and(|it| it.leader == Some(broker.id) && it.leader_epoch == *epoch);
+            let is_deposed = is_current && depose(broker, &image, &facts.ahead, *key);
+            if is_deposed {
+                broker.contact.record_deposed_in_version(version);
+            }
+            is_current && !is_deposed
+        });
+        self.judged = Some(facts);
     }
 }
 
-/// Ends the leadership that this broker has in `image`, which must be older than the change that
-/// has replaced it. Returns whether it has deposed a leader.
-pub(super) fn depose(broker: &Broker, image: &MetadataImage, key: ReplicaKey) -> bool {
-    let topic = image.topics().by_id(key.topic);
-    let Some(partition) = topic.and_then(|topic| topic.partition(key.partition)) else {
+fn partition_of(image: &MetadataImage, key: ReplicaKey) -> Option<&Arc<PartitionImage>> {
+    image.topics().by_id(key.topic)?.partition(key.partition)
+}
+
+/// Ends the leadership that this broker has in `image`, if a node in `ahead` can succeed it.
+/// Returns whether it has deposed a leader.
+fn depose(
+    broker: &Broker,
+    image: &MetadataImage,
+    ahead: &BTreeSet<BrokerId>,
+    key: ReplicaKey,
+) -> bool {
+    let Some(partition) = partition_of(image, key) else {
         return false;
     };
-    let is_active = |id| image.brokers().find(id).is_some_and(|it| it.is_active());
-    if !has_successor(partition, broker.id, is_active) {
+    let can_lead =
+        |id| ahead.contains(&id) && image.brokers().find(id).is_some_and(|it| it.is_active());
+    if !has_successor(partition, broker.id, can_lead) {
         return false;
     }
     let Some(replica) = broker.replicas.find(key.topic, key.partition) else {
@@ -63,16 +121,15 @@ pub(super) fn depose(broker: &Broker, image: &MetadataImage, key: ReplicaKey) ->
 fn has_successor(
     partition: &PartitionImage,
     me: BrokerId,
-    is_active: impl Fn(BrokerId) -> bool,
+    can_lead: impl Fn(BrokerId) -> bool,
 ) -> bool {
     let mut eligible = partition.isr.iter().chain(&partition.elr);
-    partition.leader == Some(me) && eligible.any(|id| *id != me && is_active(*id))
+    partition.leader == Some(me) && eligible.any(|id| *id != me && can_lead(*id))
 }
 
 #[cfg(test)]
 mod tests {
     use ottla_metadata::{PartitionEpoch, RecoveryState};
-    use ottla_storage::LeaderEpoch;
 
     use super::*;
 

@@ -163,6 +163,7 @@ pub struct Broker {
     /// The metrics that clients push.
     pub client_metrics: ClientMetrics,
     sessions: Mutex<SessionCache>,
+    deposals: Mutex<deposed::Deposals>,
     last_fetches: LastFetchCacheBudget,
     shares: share::ShareGroupsState,
     schemas: registry::SchemaRegistryState,
@@ -239,6 +240,7 @@ impl Broker {
             applied: watch::Sender::new(ImageVersion::default()),
             registration,
             sessions: Mutex::new(SessionCache::new(session_count)),
+            deposals: Mutex::default(),
             last_fetches: LastFetchCacheBudget::default(),
             shares: share::ShareGroupsState::default(),
             worker_pools: WorkerPools::default(),
@@ -282,6 +284,17 @@ impl Broker {
         if is_news {
             self.contact.record_fenced_in_version(version);
         }
+    }
+
+    /// Records the version of another node's metadata. Only a node that still gets new metadata can
+    /// take over this broker's partitions.
+    pub fn heard_of_metadata(&self, node: BrokerId, version: ImageVersion) {
+        self.deposals.lock().record_version(node, version);
+        self.update_deposals();
+    }
+
+    fn update_deposals(&self) {
+        self.deposals.lock().update(self);
     }
 
     /// Returns the quorum's last known leader, but only with recent evidence that a majority of the

@@ -144,8 +144,13 @@ impl Watchdog {
     }
 
     /// Checks the data cores, the data directories and the metadata, and makes the leaders give way
-    /// that cannot serve. `has_controller` says whether a controller has lately answered.
-    pub(super) fn check_health(&mut self, now: MonoMillis, broker: &Broker, has_controller: bool) {
+    /// that cannot serve. `controller_answers` is true also if the answers say "fenced".
+    pub(super) fn check_health(
+        &mut self,
+        now: MonoMillis,
+        broker: &Broker,
+        controller_answers: bool,
+    ) {
         self.check_threads_and_disks(now, broker);
         self.needs_fence = !self.is_responding || broker.contact.is_stale();
         let all = broker.replicas.directories().iter().map(|dir| dir.id());
@@ -153,7 +158,7 @@ impl Watchdog {
             .filter(|id| self.needs_fence || self.hanging.contains_key(id))
             .collect_tree();
         let before = self.stages.giving_way();
-        let begins_to_wait = self.stages.update(now, &troubled, has_controller);
+        let begins_to_wait = self.stages.update(now, &troubled, controller_answers);
         let giving_way = self.stages.giving_way();
         if begins_to_wait || giving_way != before {
             let deadline = self.wait.as_ref().map(|wait| wait.deadline);
@@ -248,8 +253,8 @@ impl Watchdog {
         is_any_answering
     }
 
-    /// Has the replicas in the hanging directories reported as lost, once their leaders have given
-    /// way.
+    /// Reports the replicas in each hanging directory as lost. A directory is left out until its
+    /// leaders have given way.
     fn report_hanging_directories(&self, broker: &Broker) {
         let hanging = self.hanging.keys().copied();
         let reported = hanging.filter(|id| !self.stages.holds_back(*id));

@@ -198,8 +198,12 @@ impl Checkups {
             return;
         };
         let report = messages::decode::<Report>(&bytes);
-        if let Some(report) = report.as_ref().filter(|it| it.is_fenced) {
-            self.broker.heard_of_fence(ImageVersion(report.version));
+        if let Some(report) = &report {
+            let version = ImageVersion(report.version);
+            if report.is_fenced {
+                self.broker.heard_of_fence(version);
+            }
+            self.broker.heard_of_metadata(id, version);
         }
         let is_news = self.links().note_answer(id, sent, report);
         if is_news {

@@ -168,6 +168,23 @@ impl Lab {
         command.arguments(["--id", &id.to_string(), "--peers", peers])
     }
 
+    /// Starts a fourth node as the only controller, and makes the lab's nodes its brokers. All four
+    /// get these flags.
+    pub(crate) fn start_separate_controller(&mut self, flags: &[&str]) -> NodeProcess {
+        let peers = format!("9@{}", free_address());
+        for id in IDS {
+            let command = self.command(id, &peers).arguments(flags);
+            self.commands[at(id)] = command.arguments(["--roles", "broker"]);
+        }
+        NodeCommand::new(OTTLA)
+            .arguments(["node", "start", "--http", "127.0.0.1:0", "--data"])
+            .arguments([self.path("controller")])
+            .arguments(["--id", "9", "--peers", &peers, "--roles", "controller"])
+            .arguments(flags)
+            .start()
+            .unwrap()
+    }
+
     /// Starts all nodes, or restarts them on their data, with one listener of `protocol` and these
     /// settings. `{}` in a setting is the lab's directory.
     pub(crate) fn listen(&mut self, protocol: &str, settings: &[&str]) {

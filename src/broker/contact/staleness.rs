@@ -22,7 +22,7 @@ pub(super) struct Staleness {
     /// The newest metadata version in which this broker is fenced, according to the reports of
     /// other nodes.
     fenced_in: ImageVersion,
-    /// The newest version that is known to name this broker as the leader of a partition that it has
+    /// Metadata up to this version still name this broker as the leader of a partition that it has
     /// lost.
     deposed_in: Option<ImageVersion>,
     /// Whether calls from other nodes fail to reach this node, in which case metadata changes

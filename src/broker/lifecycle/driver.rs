@@ -27,7 +27,6 @@ use super::full_disks::FullDisks;
 use super::{Effect, Event, Life, Standing, State};
 use crate::Broker;
 use crate::controller_channel::{ControllerChannel, Unanswered};
-use crate::deposed::FencedLeaders;
 use crate::partitions;
 use crate::vouch::Watchdog;
 
@@ -82,7 +81,6 @@ struct Driver {
     registration: Registration,
     life: Life,
     watchdog: Watchdog,
-    fenced_leaders: FencedLeaders,
     full_disks: FullDisks,
     /// Whether this broker's metadata were stale at the last health check. A message is logged only
     /// when this value changes.
@@ -121,7 +119,6 @@ impl Lifecycle {
         };
         let driver = Driver {
             watchdog,
-            fenced_leaders: FencedLeaders::default(),
             full_disks: FullDisks::default(),
             was_stale: false,
             has_warned_of_handovers: false,
@@ -185,7 +182,7 @@ impl Driver {
                 }
                 DriverInput::End(end) => return (self.on_end)(end),
             };
-            self.fenced_leaders.update(&self.broker);
+            self.broker.update_deposals();
             if let Event::Registered(epoch) = event {
                 self.record_registration(epoch);
             }
@@ -229,9 +226,9 @@ impl Driver {
     fn check_health(&mut self) -> DriverInput {
         let now = clock::mono();
         let session = self.broker.config.controller.session_timeout;
-        let has_controller = now.since(self.life.last_response_at) < session;
+        let controller_answers = now.since(self.life.last_response_at) < session;
         self.watchdog
-            .check_health(now, &self.broker, has_controller);
+            .check_health(now, &self.broker, controller_answers);
         self.log_stale_metadata();
         DriverInput::Event(if self.broker.contact.detect_process_pause(now) {
             tracing::info!(

@@ -46,14 +46,14 @@ impl Stages {
         &mut self,
         now: MonoMillis,
         troubled: &BTreeSet<DirectoryId>,
-        has_controller: bool,
+        controller_answers: bool,
     ) -> bool {
         let before = std::mem::take(&mut self.stages);
         let mut begins_to_wait = false;
         for id in before.keys().chain(troubled) {
             let old = before.get(id).copied();
             let new = if troubled.contains(id) {
-                Some(Self::in_trouble(old, has_controller))
+                Some(Self::in_trouble(old, controller_answers))
             } else {
                 old.and_then(|old| self.after_trouble(now, old))
             };
@@ -63,9 +63,11 @@ impl Stages {
         begins_to_wait
     }
 
-    const fn in_trouble(old: Option<Stage>, has_controller: bool) -> Stage {
+    const fn in_trouble(old: Option<Stage>, controller_answers: bool) -> Stage {
         match old {
-            None | Some(Stage::WithoutController) if !has_controller => Stage::WithoutController,
+            None | Some(Stage::WithoutController) if !controller_answers => {
+                Stage::WithoutController
+            }
             None | Some(Stage::WithoutController | Stage::Waiting) => Stage::Waiting,
             Some(Stage::Reported | Stage::Over(_)) => Stage::Reported,
         }

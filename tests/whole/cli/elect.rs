@@ -3,7 +3,6 @@
 use std::process::Command;
 
 use ottla::wire::error_code::ErrorCode;
-use ottla_jepsen::launch::NodeCommand;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -12,7 +11,7 @@ use crate::lab::http::{http_address, shows};
 use crate::lab::problems::Health as _;
 use crate::lab::records::{batch, produce};
 use crate::lab::run::signal;
-use crate::lab::{IDS, Lab, OTTLA, at, free_address, until, until_answer};
+use crate::lab::{IDS, Lab, until, until_answer};
 use crate::repair::{create, until_in_sync};
 
 /// The first partition that the command lists, once it is as expected.
@@ -150,19 +149,8 @@ fn a_replica_with_an_abandoned_epoch_is_not_recommended() {
     // The controller is a fourth node, so that any brokers may fail. It does not fence those that
     // the test suspends.
     let mut lab = Lab::three();
-    let peers = format!("9@{}", free_address());
     let patient = ["--config", "broker.session.timeout.ms=120000"];
-    let _controller = NodeCommand::new(OTTLA)
-        .arguments(["node", "start", "--http", "127.0.0.1:0", "--data"])
-        .arguments([lab.path("controller")])
-        .arguments(["--id", "9", "--peers", &peers, "--roles", "controller"])
-        .arguments(patient)
-        .start()
-        .unwrap();
-    for id in IDS {
-        let command = lab.command(id, &peers).arguments(patient);
-        lab.commands[at(id)] = command.arguments(["--roles", "broker"]);
-    }
+    let _controller = lab.start_separate_controller(&patient);
     lab.start_all();
     create(&lab, &[1, 2, 3], &[("min.insync.replicas", "2")]);
     lab.run("produce t", &numbers(0..10));

@@ -54,6 +54,11 @@ fn recover(lab: &Lab, mut change: Child, replicas: &[i32]) -> Vec<String> {
         lab.set_machine(id, "hangs", 0);
     }
     change.wait().unwrap();
+    for id in IDS {
+        until("the node has caught up", || {
+            gives_metadata(&mut lab.connect(id))
+        });
+    }
     until("the leader accepts a write", || {
         lab.try_write(until_in_sync(lab, replicas)) == ErrorCode::None
     });
@@ -86,6 +91,11 @@ fn fetch(client: &mut Client) -> ErrorCode {
     client.call(12, &request, |it| it.responses[0].partitions[0].error_code)
 }
 
+fn gives_metadata(client: &mut Client) -> bool {
+    let request = MetadataRequest::default();
+    client.try_call(12, &request, |_| ()).is_some()
+}
+
 fn assert_gives_way(lab: &Lab) {
     let mut client = lab.connect(LEADER);
     let change = hang(lab, &[LEADER]);
@@ -104,12 +114,7 @@ fn assert_gives_way(lab: &Lab) {
     until("the leader refuses a fetch", || {
         fetch(&mut client) == ErrorCode::NotLeaderOrFollower
     });
-    let metadata = MetadataRequest::default();
-    assert_eq!(
-        client.try_call(12, &metadata, |_| ()),
-        None,
-        "it names itself"
-    );
+    assert!(!gives_metadata(&mut client), "it names itself");
     // The command knows only the former leader.
     let former = lab.address(LEADER).to_string();
     run_against(
@@ -210,4 +215,19 @@ fn a_leader_goes_on_serving_while_all_disks_hang() {
         assert_eq!(fetch(&mut client), ErrorCode::None);
     });
     assert!(recover(&lab, change, &IDS).len() > 22);
+}
+
+/// The controller fences all brokers, and none of them can learn that it should lead.
+#[test]
+fn a_leader_stays_readable_while_only_the_controllers_disk_works() {
+    let mut lab = machines();
+    let _controller = lab.start_separate_controller(&[]);
+    lab.start_all();
+    create(&lab, &[LEADER, 1, 2], SYNCED_OFTEN);
+    lab.until_written(LEADER);
+    let mut client = lab.connect(LEADER);
+    let change = hang(&lab, &IDS);
+    assert_eq!(write(&mut client, "value", 30_000).0, ErrorCode::None);
+    while_it_hangs(&lab, || assert_eq!(fetch(&mut client), ErrorCode::None));
+    assert!(recover(&lab, change, &IDS).len() > 2);
 }
