@@ -7,14 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::{At, Client, ClientError, Committed, CommittedOffsets, Isolation, Topics};
+use ottla_client::{Client, ClientError, Committed, CommittedOffsets, Topics};
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 
-type Key = (String, i32);
+use super::lag::{Ends, log_ends};
 
-/// The end offset of each log, or the partition's error.
-pub(super) type Ends = BTreeMap<Key, Result<i64, ErrorCode>>;
+type Key = (String, i32);
 
 /// A group's offsets, and whether it has members.
 #[derive(Debug)]
@@ -60,13 +59,17 @@ impl Offsets {
     /// Members that run have already met a loss, and have committed again. An outdated epoch in
     /// their commits is therefore their client's.
     fn verdict(self, has_members: bool) -> Verdict {
-        if self.log_end < self.committed {
+        if self.is_past_log_end() {
             Verdict::Ahead
         } else if self.lost_from().is_some() && !has_members {
             Verdict::Suspect
         } else {
             Verdict::Level
         }
+    }
+
+    const fn is_past_log_end(self) -> bool {
+        self.log_end < self.committed
     }
 
     /// The first offset whose record the log has lost, going by the commit's leader epoch.
@@ -78,7 +81,7 @@ impl Offsets {
 
 impl Ahead {
     pub(crate) const fn is_certain(&self) -> bool {
-        self.offsets.log_end < self.offsets.committed
+        self.offsets.is_past_log_end()
     }
 
     /// The first offset that the group has not read.
@@ -142,18 +145,9 @@ pub(crate) fn shell_word(name: &str) -> String {
 /// Asks for the ends of the logs in `groups`, and compares the offsets with them. The offsets must
 /// be older than the ends, or a group that reads on would appear to be ahead.
 pub(super) async fn survey(client: &mut Client, groups: &BTreeMap<String, Position>) -> Survey {
-    let keys = groups.values().flat_map(|it| it.offsets.keys());
-    let keys = Vec::from_iter(keys.cloned().collect_tree::<BTreeSet<_>>());
-    if keys.is_empty() {
-        return Survey::default();
-    }
-    let level = Isolation::ReadUncommitted;
-    let asked = client.offsets_now(&keys, At::Latest, level).await;
-    let answers = asked.answers.into_iter();
-    let ends =
-        answers.filter_map(|(key, found)| Some((key, found.map(|it| it.offset).transpose()?)));
-    let mut survey = compare(client, groups, &ends.collect_tree()).await;
-    survey.gap = asked.failure.map(|error| error.to_string()).or(survey.gap);
+    let (ends, failure) = log_ends(client, groups.values().map(|it| &it.offsets)).await;
+    let mut survey = compare(client, groups, &ends).await;
+    survey.gap = failure.map(|error| error.to_string()).or(survey.gap);
     survey
 }
 

@@ -3,12 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::{At, Client, CommittedOffsets, Isolation};
+use ottla_client::{At, Client, ClientError, CommittedOffsets, Isolation};
 use ottla_platform::collect::CollectTree as _;
+use ottla_wire::error_code::ErrorCode;
 use tokio::task::JoinSet;
 
 use super::share;
 use crate::say;
+
+/// The end offset of each log, or the partition's error.
+pub(super) type Ends = BTreeMap<(String, i32), Result<i64, ErrorCode>>;
 
 /// `groups` is keyed by coordinator. The result omits the groups whose lag is unknown.
 pub(super) async fn of_groups(
@@ -28,17 +32,8 @@ pub(super) async fn of_groups(
             Err(error) => failure = Some(error),
         }
     }
-    let partitions = committed.values().flat_map(CommittedOffsets::keys);
-    let partitions = Vec::from_iter(partitions.cloned().collect_tree::<BTreeSet<_>>());
-    let mut ends = BTreeMap::new();
-    if !partitions.is_empty() {
-        let level = Isolation::ReadUncommitted;
-        let asked = client.offsets_now(&partitions, At::Latest, level).await;
-        failure = failure.or(asked.failure);
-        let answers = asked.answers.into_iter();
-        ends.extend(answers.filter_map(|(key, found)| Some((key, found.ok()?.offset?))));
-    }
-    if let Some(error) = failure {
+    let (ends, failure_at_ends) = log_ends(client, committed.values()).await;
+    if let Some(error) = failure.or(failure_at_ends) {
         say(&format!(
             "warning: the lag of some partitions is unknown: {error}"
         ));
@@ -46,6 +41,24 @@ pub(super) async fn of_groups(
     let lags = committed.into_iter();
     lags.filter_map(|(group, offsets)| Some((group, total(&offsets, &ends)?)))
         .collect_tree()
+}
+
+/// Asks for the ends of the logs that `groups` have offsets for. Also returns why some are missing.
+pub(super) async fn log_ends<'a>(
+    client: &mut Client,
+    groups: impl Iterator<Item = &'a CommittedOffsets>,
+) -> (Ends, Option<ClientError>) {
+    let partitions = groups.flat_map(CommittedOffsets::keys);
+    let partitions = Vec::from_iter(partitions.cloned().collect_tree::<BTreeSet<_>>());
+    if partitions.is_empty() {
+        return (Ends::new(), None);
+    }
+    let level = Isolation::ReadUncommitted;
+    let asked = client.offsets_now(&partitions, At::Latest, level).await;
+    let answers = asked.answers.into_iter();
+    let ends =
+        answers.filter_map(|(key, found)| Some((key, found.map(|it| it.offset).transpose()?)));
+    (ends.collect_tree(), asked.failure)
 }
 
 /// The coordinator of a share group computes the lag itself.
@@ -60,10 +73,10 @@ pub(super) async fn of_share_group(client: &mut Client, group: &str) -> Option<i
 }
 
 /// `None` unless the group has offsets and the lag of each is known.
-fn total(offsets: &CommittedOffsets, ends: &BTreeMap<(String, i32), i64>) -> Option<i64> {
+fn total(offsets: &CommittedOffsets, ends: &Ends) -> Option<i64> {
     let lags = offsets.iter().map(|(key, committed)| {
         let offset = committed.as_ref().ok()?.as_ref()?.offset;
-        Some(ends.get(key)?.saturating_sub(offset).max(0))
+        Some(ends.get(key)?.ok()?.saturating_sub(offset).max(0))
     });
     lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
