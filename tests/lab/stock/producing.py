@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 from lab.clients import Client
 from lab.stock import draw
-from lab.stock.draw import ACCOUNTS, ARCHIVE, BUSY, FORGOTTEN_AFTER_S, IDEMPOTENT, LEADER_ONLY, PARTITIONS, QUIET, ProducerSettings
+from lab.stock.draw import ACCOUNTS, ARCHIVE, BUSY, FORGOTTEN_AFTER_S, IDEMPOTENT, PARTITIONS, QUIET, ProducerSettings
 from lab.stock.history import History, Producer, Record, Transaction
 from lab.stock.remote import CallHangs, RemoteProducer
 
@@ -30,13 +30,9 @@ class Applications:
         self.out_of_patience = out_of_patience
         self.numbers = itertools.count(1)
 
-    def write_throughout(self, rng: random.Random) -> None:
-        """One idempotent producer meets all faults."""
-        with self.opened(IDEMPOTENT) as producer:
-            write_orders(producer, rng, self.faults_are_over.is_set)
-
-    def write_with_acks_1_throughout(self, rng: random.Random) -> None:
-        with self.opened(LEADER_ONLY) as producer:
+    def write_throughout(self, settings: ProducerSettings, rng: random.Random) -> None:
+        """One producer meets all faults."""
+        with self.opened(settings) as producer:
             write_orders(producer, rng, self.faults_are_over.is_set)
 
     def fill_archive(self) -> None:

@@ -6,13 +6,14 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
+from functools import partial
 from pathlib import Path
 
 from lab.clients import drivers
 from lab.proof import PATIENCE, Failed, wait_for
 from lab.stock import topics
 from lab.stock.consuming import Consumers
-from lab.stock.draw import ARCHIVE, BUSY, MOVES, Plan
+from lab.stock.draw import ARCHIVE, BUSY, IDEMPOTENT, LEADER_ONLY, MOVES, Plan
 from lab.stock.history import History, Step
 from lab.stock.producing import Applications
 from lab.stock.remote import OutOfPatience
@@ -49,9 +50,9 @@ class Run:
             if self.plan.has_transactions:
                 self.start_application(writer.transfer_throughout)
             if self.plan.has_orders:
-                self.start_application(writer.write_throughout)
+                self.start_application(partial(writer.write_throughout, IDEMPOTENT))
                 if self.plan.scenario not in ("power-loss", MOVES):
-                    self.start_application(writer.write_with_acks_1_throughout)
+                    self.start_application(partial(writer.write_throughout, LEADER_ONLY))
                 group = Consumers(writer.driver, self.bootstrap, self.directory, self.fork_rng())
                 group.add_member()
                 self.groups.append(group)
