@@ -9,6 +9,7 @@ import threading
 
 from lab import CLIENTS, KIND, WORK, records
 from lab.install import PYTHON, RUST_DRIVER
+from lab.stock.draw import LIBRARIES
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 READS = [f"consume {codec}" for codec in CODECS] + ["from offset", "by timestamp"]
@@ -122,3 +123,10 @@ def drivers():
                can=records.ALL - {"null_header", "repeated_header"},
                env={"NODE_PATH": str(WORK / "node" / "node_modules")}),
     ]
+
+
+def stock_drivers() -> list[Client]:
+    """The drivers of `LIBRARIES`. Those of kafka-go and aiokafka offer only members and producers, so the table does not have them."""
+    every = [*drivers(), Client("kafka-go", [str(WORK / "go" / "interop"), "kafka-go"], []),
+             Client("aiokafka", [str(PYTHON), str(CLIENTS / "python" / "aiokafka_driver.py")], [])]
+    return [driver for driver in every if driver.name in LIBRARIES]

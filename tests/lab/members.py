@@ -37,6 +37,8 @@ ASSIGNORS = {
     "sarama": classic("range", "roundrobin", "sticky", "cooperative-sticky"),
     "kafka-python": classic("range", "roundrobin", "sticky", "cooperative-sticky"),
     "kafkajs": classic("roundrobin"),
+    "kafka-go": classic("range", "roundrobin"),
+    "aiokafka": classic("range", "roundrobin"),
 }
 
 #: Whose cooperative members claim, when they join anew, what they lost before, in no generation: the assignor keeps its last
@@ -65,7 +67,10 @@ class Member:
         return History(self.name, self.events, self.ended, self.client.name in CLAIMANTS, self.client.name in POSITION_KEEPERS)
 
     def join(self, bootstrap, group, topic, protocol, assignor, **more):
-        """With `session=None` the member keeps its library's default timeouts, except in the Rust driver."""
+        """With `session=None` the member keeps its library's default timeouts, except in the Rust driver.
+
+        With `committed=True` a stock driver uses `read_committed`, which is the default of librdkafka and KafkaJS anyway.
+        """
         self.client.start(bootstrap, self.stderr)
         self.client.ask("join", **{"group": group, "topic": topic, "protocol": protocol, "assignor": assignor,
                                    "session": SESSION_MS, "log": str(self.log), **more})

@@ -43,6 +43,9 @@ func joinFranz(bootstrap []string, r request) (member, error) {
 	if r.Protocol == "consumer" {
 		options = append(options, kgo.ServerSideBalancer())
 	}
+	if r.Committed {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	}
 	if r.Instance != "" {
 		options = append(options, kgo.InstanceID(r.Instance))
 	}

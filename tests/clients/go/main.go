@@ -1,4 +1,4 @@
-// Command interop is the franz-go and the Sarama column of the table: one JSON request per line on stdin, one JSON
+// Command interop is the driver of franz-go, Sarama and kafka-go: one JSON request per line on stdin, one JSON
 // answer per line on stdout. What a client has no call for is answered as `unsupported`.
 package main
 
@@ -57,7 +57,7 @@ type driver interface {
 
 func main() {
 	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: interop franz|sarama|sarama-2.1 BOOTSTRAP,...")
+		fmt.Fprintln(os.Stderr, "usage: interop franz|sarama|sarama-2.1|kafka-go BOOTSTRAP,...")
 		os.Exit(2)
 	}
 	bootstrap := strings.Split(os.Args[2], ",")
@@ -70,6 +70,8 @@ func main() {
 		d, err = newSarama(bootstrap, sarama.MaxVersion)
 	case "sarama-2.1":
 		d, err = newSarama(bootstrap, sarama.V2_1_0_0)
+	case "kafka-go":
+		d = &kafkaGoDriver{bootstrap: bootstrap}
 	default:
 		err = fmt.Errorf("unknown client %q", os.Args[1])
 	}

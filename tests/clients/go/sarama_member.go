@@ -35,6 +35,9 @@ func joinSarama(bootstrap []string, config *sarama.Config, r request) (member, e
 		config.Consumer.Group.Heartbeat.Interval = 500 * time.Millisecond
 		config.Metadata.RefreshFrequency = time.Second
 	}
+	if r.Committed {
+		config.Consumer.IsolationLevel = sarama.ReadCommitted
+	}
 	config.Consumer.Group.InstanceId = r.Instance
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Consumer.Offsets.AutoCommit.Enable = false

@@ -1,4 +1,4 @@
-"""What both Python columns of the table share: requests as JSON lines on stdin, answers on stdout, record files.
+"""What the Python drivers share: requests as JSON lines on stdin, answers on stdout, record files.
 
 What a client has no call for is answered as `unsupported`.
 """

@@ -1,4 +1,4 @@
-"""Serves the calls of a producer from a socket (tests/lab/stock/remote.py). Both Python clients share this."""
+"""Serves the calls of a producer from a socket (tests/lab/stock/remote.py). The Python drivers share this."""
 
 import contextlib
 import functools

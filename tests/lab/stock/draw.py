@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from lab.members import ASSIGNORS
 
 #: The libraries, by the names of their drivers in `lab.clients`.
-LIBRARIES = ["java", "confluent-py", "franz-go", "sarama", "kafka-python", "kafkajs"]
+LIBRARIES = ["java", "confluent-py", "franz-go", "sarama", "kafka-python", "kafkajs", "kafka-go", "aiokafka"]
 #: Producers write to this topic all the time, and the groups read it.
 BUSY = "orders"
 #: Producers write to this topic so seldom that it can forget them.
@@ -81,7 +81,7 @@ def plan(seed: int, scenarios: dict[str, int] = SCENARIOS) -> Plan:
 
 
 def libraries(seed: int) -> list[str]:
-    """Seeds 1 to 3 cover all six libraries, as do seeds 4 to 6 in other pairs, and so on."""
+    """Seeds 1 to 4 cover all eight libraries, as do seeds 5 to 8 in other pairs, and so on."""
     cycle, pair = divmod(seed - 1, len(LIBRARIES) // 2)
     shuffled = random.Random(cycle).sample(LIBRARIES, len(LIBRARIES))
     return shuffled[2 * pair:2 * pair + 2]

@@ -18,7 +18,8 @@ from lab.stock.replay import replay
 
 PROGRAM = Path(__file__).with_name("beside")
 #: The part of `lab.install` that has each library.
-PARTS = {"java": "java", "confluent-py": "python", "franz-go": "go", "sarama": "go", "kafka-python": "python", "kafkajs": "node"}
+PARTS = {"java": "java", "confluent-py": "python", "franz-go": "go", "sarama": "go", "kafka-python": "python", "kafkajs": "node",
+         "kafka-go": "go", "aiokafka": "python"}
 #: The results of `ottla-fault run` by exit code.
 RESULTS = {0: "valid", 1: "invalid", 3: "inconclusive"}
 #: The harness's own clients only have to give it work to aim its faults at.

@@ -175,6 +175,6 @@ class KafkaJs(ValidRun):
 
 
 class Draw(unittest.TestCase):
-    def test_three_seeds_cover_all_libraries(self) -> None:
-        for first in range(1, 30, 3):
-            self.assertCountEqual(draw.LIBRARIES, [name for seed in range(first, first + 3) for name in draw.plan(seed).libraries])
+    def test_four_seeds_cover_all_libraries(self) -> None:
+        for first in range(1, 30, 4):
+            self.assertCountEqual(draw.LIBRARIES, [name for seed in range(first, first + 4) for name in draw.plan(seed).libraries])

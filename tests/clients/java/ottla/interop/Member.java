@@ -59,6 +59,9 @@ final class Member implements ConsumerRebalanceListener {
             config.put("fetch.max.wait.ms", "50");
             config.put("metadata.max.age.ms", "1000");
         }
+        if (request.path("committed").asBoolean()) {
+            config.put("isolation.level", "read_committed");
+        }
         if (request.hasNonNull("instance")) {
             config.put("group.instance.id", request.get("instance").asText());
         }
