@@ -6,7 +6,7 @@ import random
 import time
 from collections.abc import Iterator
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
 
 from lab import calls, wire
@@ -94,11 +94,21 @@ def reader(bootstrap: str, isolation: str) -> Iterator[Consumer]:
         yield consumer
 
 
+def high_watermarks(consumer: Consumer, partitions: list[tuple[str, int]]) -> dict[tuple[str, int], int] | None:
+    """Returns None if a leader has just changed, as when the preferred leaders return after the faults."""
+    try:
+        return {key: consumer.get_watermark_offsets(TopicPartition(*key), PATIENCE)[1] for key in partitions}
+    except KafkaException as error:
+        if error.args[0].code() != KafkaError.NOT_LEADER_FOR_PARTITION:
+            raise
+        return None
+
+
 def read_committed(bootstrap: str, topics: list[str] = TOPICS) -> tuple[list[Stored], list[tuple[str, int]]]:
     """Returns all committed records, and the partitions whose high watermark the reader did not reach."""
     partitions = list(itertools.product(topics, range(PARTITIONS)))
     with reader(bootstrap, "read_uncommitted") as consumer:
-        ends = {key: consumer.get_watermark_offsets(TopicPartition(*key), PATIENCE)[1] for key in partitions}
+        ends = wait_for("the leaders give their high watermarks", lambda: high_watermarks(consumer, partitions))
     stored = []
     unread = set(partitions)
     until = time.monotonic() + READ_WITHIN_S
