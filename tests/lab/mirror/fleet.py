@@ -12,13 +12,13 @@ from pathlib import Path
 
 import confluent_kafka
 
-from lab.clients import Client, drivers
+from lab.clients import Client, stock_drivers
 from lab.members import ASSIGNORS, Member
 from lab.mirror.site import Site
 from lab.mirror.steps import wait_for_none
 from lab.proof import kill_group
 from lab.queues.workers import COMMANDS, Worker
-from lab.stock.draw import BUSY, IDEMPOTENT, ProducerSettings
+from lab.stock.draw import BUSY, IDEMPOTENT, WITHOUT_PRODUCER_IDS, ProducerSettings
 from lab.stock.history import History, Producer
 from lab.stock.library_faults import never_sends_again
 from lab.stock.producing import RETRY_PAUSE_S, busy_partitions, transfer
@@ -29,7 +29,6 @@ JOBS = "jobs"
 #: Each library's worker has a queue of its own, so that it gets every job.
 QUEUES = {library: f"workers-{library}" for library in COMMANDS}
 PACE_S = 0.2
-THREADS_MAX = 16
 #: A producer may first wait out its delivery timeout of two minutes.
 RESUME_WITHIN_S = 180
 
@@ -52,9 +51,10 @@ class Fleet:
         self.history = history
         self.rng = random.Random(history.plan.seed)
         self.is_over = threading.Event()
-        self.pool = ThreadPoolExecutor(THREADS_MAX)
+        # One thread feeds the jobs, and each library has up to two producers.
+        self.pool = ThreadPoolExecutor(1 + 2 * len(history.plan.libraries))
         self.jobs: list[Future[None]] = []
-        self.drivers = [driver for driver in drivers() if driver.name in history.plan.libraries]
+        self.drivers = [driver for driver in stock_drivers() if driver.name in history.plan.libraries]
         self.producers: list[Producer] = []
         self.streams = word_count.Streams(1, site.bootstrap, work)
         self.streams.start()
@@ -71,8 +71,10 @@ class Fleet:
         self.jobs.append(self.pool.submit(self.feed))
         for driver in self.drivers:
             driver.start(self.site.bootstrap, self.work / f"{driver.name}.log")
-            self.start_producer(driver, "orders", IDEMPOTENT)
-            self.start_producer(driver, "transfers", ProducerSettings("all", idempotent=True, transactional_id=f"transfers-{driver.name}"))
+            self.start_producer(driver, "orders", IDEMPOTENT.within_limits_of(driver.name))
+            if driver.name not in WITHOUT_PRODUCER_IDS:
+                settings = ProducerSettings("all", idempotent=True, transactional_id=f"transfers-{driver.name}")
+                self.start_producer(driver, "transfers", settings)
 
     def start_producer(self, driver: Client, role: str, settings: ProducerSettings) -> None:
         history = Producer(f"{self.work.name}-{driver.name}-{role}", driver.name, settings, time.monotonic())

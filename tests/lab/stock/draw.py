@@ -1,12 +1,14 @@
 """What a seed chooses: two libraries, their settings, the nodes' settings and the scenario. Pure."""
 
 import random
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from lab.members import ASSIGNORS
 
 #: The libraries, by the names of their drivers in `lab.clients`.
 LIBRARIES = ["java", "confluent-py", "franz-go", "sarama", "kafka-python", "kafkajs", "kafka-go", "aiokafka"]
+#: These libraries have neither idempotent nor transactional producers.
+WITHOUT_PRODUCER_IDS = {"kafka-go"}
 #: Producers write to this topic all the time, and the groups read it.
 BUSY = "orders"
 #: Producers write to this topic so seldom that it can forget them.
@@ -60,27 +62,34 @@ class ProducerSettings:
     idempotent: bool
     transactional_id: str | None = None
 
+    def within_limits_of(self, library: str) -> "ProducerSettings":
+        return replace(self, idempotent=False) if library in WITHOUT_PRODUCER_IDS else self
+
 
 IDEMPOTENT = ProducerSettings("all", idempotent=True)
 NOT_IDEMPOTENT = ProducerSettings("all", idempotent=False)
 LEADER_ONLY = ProducerSettings("1", idempotent=False)
 
 
-def plan(seed: int, scenarios: dict[str, int] = SCENARIOS) -> Plan:
+def plan(seed: int, scenarios: dict[str, int] = SCENARIOS, libraries: list[str] | None = None) -> Plan:
     rng = random.Random(seed)
+    libraries = libraries or pair_of_libraries(seed)
     scenario = rng.choices(list(scenarios), weights=list(scenarios.values()))[0]
     if scenario in ("power-loss", MOVES):
         # Other topics promise nothing when all nodes lose power, so the applications use only the durable ones.
         durable = rng.choice([TOPICS, ACCOUNTS, [BUSY, QUIET]])
+        if durable == ACCOUNTS and WITHOUT_PRODUCER_IDS.intersection(libraries):
+            # Such a library would have nothing to do.
+            durable = TOPICS
         used = durable
     else:
         durable = rng.sample(TOPICS, rng.choice([0, 1, 1, 2]))
         used = TOPICS
-    return Plan(seed, libraries(seed), scenario, durable, has_default_timeouts=seed % 2 == 0, forgets_producers=rng.random() < 0.5,
+    return Plan(seed, libraries, scenario, durable, has_default_timeouts=seed % 2 == 0, forgets_producers=rng.random() < 0.5,
                 has_orders=BUSY in used, has_transactions=ACCOUNTS[0] in used)
 
 
-def libraries(seed: int) -> list[str]:
+def pair_of_libraries(seed: int) -> list[str]:
     """Seeds 1 to 4 cover all eight libraries, as do seeds 5 to 8 in other pairs, and so on."""
     cycle, pair = divmod(seed - 1, len(LIBRARIES) // 2)
     shuffled = random.Random(cycle).sample(LIBRARIES, len(LIBRARIES))

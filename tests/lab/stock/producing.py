@@ -76,6 +76,7 @@ class Applications:
     @contextlib.contextmanager
     def opened(self, settings: ProducerSettings) -> Iterator[RemoteProducer]:
         """Some libraries refuse to start during a fault, so this tries until one producer has started."""
+        settings = settings.within_limits_of(self.driver.name)
         while True:
             history = Producer(f"{self.driver.name}-{next(self.numbers)}", self.driver.name, settings, time.monotonic())
             self.history.producers.append(history)

@@ -9,11 +9,11 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from functools import partial
 from pathlib import Path
 
-from lab.clients import drivers
+from lab.clients import stock_drivers
 from lab.proof import PATIENCE, Failed, wait_for
 from lab.stock import topics
 from lab.stock.consuming import Consumers
-from lab.stock.draw import ARCHIVE, BUSY, IDEMPOTENT, LEADER_ONLY, MOVES, Plan
+from lab.stock.draw import ARCHIVE, BUSY, IDEMPOTENT, LEADER_ONLY, MOVES, WITHOUT_PRODUCER_IDS, Plan
 from lab.stock.history import History, Step
 from lab.stock.producing import Applications
 from lab.stock.remote import OutOfPatience
@@ -41,13 +41,13 @@ class Run:
     def start(self) -> None:
         """Returns when every library has written, and its group has read."""
         topics.create(self.bootstrap, self.plan)
-        for driver in drivers():
+        for driver in stock_drivers():
             if driver.name in self.plan.libraries:
                 driver.start(self.bootstrap, self.directory / f"{driver.name}.log")
                 driver.ask("hello", timeout=PATIENCE)
                 self.writers.append(Applications(driver, self.history, self.faults_are_over, self.out_of_patience))
         for writer in self.writers:
-            if self.plan.has_transactions:
+            if self.plan.has_transactions and writer.driver.name not in WITHOUT_PRODUCER_IDS:
                 self.start_application(writer.transfer_throughout)
             if self.plan.has_orders:
                 self.start_application(partial(writer.write_throughout, IDEMPOTENT))

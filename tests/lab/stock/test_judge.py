@@ -178,3 +178,6 @@ class Draw(unittest.TestCase):
     def test_four_seeds_cover_all_libraries(self) -> None:
         for first in range(1, 30, 4):
             self.assertCountEqual(draw.LIBRARIES, [name for seed in range(first, first + 4) for name in draw.plan(seed).libraries])
+
+    def test_a_library_without_transactions_always_has_orders_to_write(self) -> None:
+        self.assertTrue(all(draw.plan(seed, libraries=["kafka-go"]).has_orders for seed in range(100)))

@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 
 from lab.stock import judge, library_faults
-from lab.stock.draw import HICCUP, LEADER_ONLY, MOVES, QUIET, SHORT_EXPIRATION_S
+from lab.stock.draw import HICCUP, LEADER_ONLY, MOVES, QUIET, SHORT_EXPIRATION_S, WITHOUT_PRODUCER_IDS
 from lab.stock.history import History, Producer, Record, Step
 
 FAULTS = judge.UNPLANNED | {"stop", "cut-clients", "hang-syncs"}
@@ -52,10 +52,12 @@ def coverage(history: History, library: str) -> dict[str, int]:
             record.is_acknowledged and any(begin <= judge.pending_until(record) <= end for begin, end in periods) for record in records)
     if history.plan.scenario == MOVES:
         counts["finished moves of old records"] = history.finished_moves
-    if history.plan.has_transactions:
-        counts["commits"] = sum(one.outcome == "committed" for producer in producers for one in producer.transactions)
     if history.plan.has_orders:
         counts["members"] = sum(bool(member.events) for group in history.groups if group.library == library for member in group.members)
+    if library in WITHOUT_PRODUCER_IDS:
+        return counts
+    if history.plan.has_transactions:
+        counts["commits"] = sum(one.outcome == "committed" for producer in producers for one in producer.transactions)
     if history.plan.has_orders and history.plan.forgets_producers:
         counts["forgotten producers"] = sum(was_forgotten(producer) for producer in producers)
     return counts
