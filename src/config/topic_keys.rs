@@ -181,7 +181,8 @@ keys! {
               -2 follows retention.ms, and -1 is no limit.")
         .for_topics(&[synonym(remote_keys::LOG_LOCAL_RETENTION_MS)]);
     pub MAX_COMPACTION_LAG_MS = key("max.compaction.lag.ms", Kind::Long).default("9223372036854775807").valid(Valid::AtLeast(1))
-        .doc("The longest time before a record of a compacted topic becomes eligible for compaction.")
+        .doc("The longest time before a record of a compacted topic becomes eligible for compaction. If it is set, \
+              compaction also removes an expired tombstone that is a partition's last record.")
         .for_topics(&[synonym(broker_keys::LOG_CLEANER_MAX_COMPACTION_LAG_MS)]);
     pub(crate) MAX_DECOMPRESSED_MESSAGE_BYTES = key("max.decompressed.message.bytes", Kind::Int)
         .default("2147483639").valid(Valid::Between(1, 2_147_483_639))

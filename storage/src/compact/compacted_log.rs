@@ -45,7 +45,19 @@ impl CompactedLog {
     /// whether to query their compaction progress.
     pub fn may_remove_deletes(&self) -> bool {
         self.has_sealed_segments()
-            && self.0.mailbox.tombstone_schedule() != TombstoneRemovalSchedule::Finished
+            && self.tombstone_schedule() != TombstoneRemovalSchedule::Finished
+    }
+
+    /// The offset of the last record that every consumer may read, unless the topic limits how long
+    /// compaction may be delayed.
+    pub(super) fn kept_last_record(&self) -> Option<Offset> {
+        let has_limit = self.0.config().compaction.lag_max.is_some();
+        (!has_limit).then(|| self.0.stable_end().saturating_sub(1))
+    }
+
+    fn tombstone_schedule(&self) -> TombstoneRemovalSchedule {
+        let schedule = self.0.mailbox.tombstone_schedule();
+        schedule.while_keeping(self.kept_last_record())
     }
 
     /// Allows compaction to remove expired tombstones and transaction markers below `offset`. Every
@@ -115,8 +127,7 @@ impl CompactedLog {
             CleanupDelayKind::CompactionTimestamp,
             postdated.map(Holdup::CompactionTimestamp),
         );
-        let held_since = log
-            .mailbox
+        let held_since = self
             .tombstone_schedule()
             .removal_blocked_since(now, log.mailbox.tombstone_removal_end_offset());
         let held = held_since.map(|horizon| Holdup::Deletes {
@@ -151,7 +162,7 @@ impl CompactedLog {
         let is_stable =
             || directory.first_dirty_offsets.get(*key) <= Some(self.0.cleanable_end_offset());
         dirtiness.clean_bytes > 0
-            && mailbox.tombstone_schedule().is_pass_due(
+            && self.tombstone_schedule().is_pass_due(
                 directory.clock.expiry(),
                 mailbox.tombstone_removal_end_offset(),
             )

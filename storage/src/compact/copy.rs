@@ -32,6 +32,8 @@ pub(super) struct StateAcrossSegmentGroups {
     /// The earliest expiry of a tombstone or transaction marker that this pass has found so far. It
     /// is used to schedule the next pass.
     pub(super) first_expiring: Option<BatchDeleteHorizon>,
+    /// The expiry of the log's last record, if that is a tombstone. It is not in `first_expiring`.
+    pub(super) last_tombstone: Option<BatchDeleteHorizon>,
 }
 
 /// Adjacent segments that compaction merges into one new segment.
@@ -130,7 +132,12 @@ pub(super) fn write_compacted_copy(
                 horizon,
                 last_offset: header.last_offset(),
             });
-            pass_state.first_expiring = pass_state.first_expiring.into_iter().chain(expiring).min();
+            if compacted.awaits_write {
+                pass_state.last_tombstone = expiring;
+            } else {
+                let known = pass_state.first_expiring;
+                pass_state.first_expiring = known.into_iter().chain(expiring).min();
+            }
             if copy.file.is_none() && !matches!(compacted.kept, RetainedBatchContent::Whole) {
                 copy.create_file(log, group, control)?;
                 copy.copy_unchanged_prefix(file, control)?;

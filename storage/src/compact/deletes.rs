@@ -41,6 +41,8 @@ pub(crate) enum TombstoneRemovalSchedule {
         first: BatchDeleteHorizon,
         not_before: WallMillis,
     },
+    /// The only tombstone that is left was the log's last record.
+    AwaitsWrite(BatchDeleteHorizon),
 }
 
 impl TombstoneRemovalSchedule {
@@ -56,13 +58,34 @@ impl TombstoneRemovalSchedule {
         first.map_or(Self::Finished, |first| Self::Waiting { first, not_before })
     }
 
+    /// Adds the tombstone that the pass has kept as the log's last record. If another pass is
+    /// scheduled anyway, that pass will find the tombstone again.
+    pub(crate) fn with_last_tombstone(self, last: Option<BatchDeleteHorizon>) -> Self {
+        match (self, last) {
+            (Self::Finished, Some(last)) => Self::AwaitsWrite(last),
+            _ => self,
+        }
+    }
+
+    /// The schedule that applies while compaction must keep the record at `last_record`.
+    pub(crate) fn while_keeping(self, last_record: Option<Offset>) -> Self {
+        match self {
+            Self::AwaitsWrite(first) if last_record.is_none_or(|it| first.last_offset < it) => {
+                let not_before = first.horizon;
+                Self::Waiting { first, not_before }
+            }
+            Self::AwaitsWrite(_) => Self::Finished,
+            _ => self,
+        }
+    }
+
     /// Whether a cleaner pass is due to remove expired tombstones or transaction markers. Other
     /// replicas may still need the batches from `deletable_end` on (invariant R10), so no pass is
     /// due while the first batch to expire is one of them.
     pub(crate) fn is_pass_due(self, now: WallMillis, deletable_end: Offset) -> bool {
         match self {
             Self::Unknown => true,
-            Self::Finished => false,
+            Self::Finished | Self::AwaitsWrite(_) => false,
             Self::Waiting { first, not_before } => {
                 first.horizon.max(not_before) <= now && first.last_offset < deletable_end
             }
@@ -87,6 +110,26 @@ impl TombstoneRemovalSchedule {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_last_tombstone_causes_a_pass_only_once_it_need_not_be_kept() {
+        let last = BatchDeleteHorizon {
+            horizon: WallMillis::from_millis(1000),
+            last_offset: Offset::from(5),
+        };
+        let schedule = TombstoneRemovalSchedule::Finished.with_last_tombstone(Some(last));
+        for (last_record, now, is_due) in [
+            (Some(5), 9000, false),
+            (Some(4), 9000, false),
+            (Some(6), 999, false),
+            (Some(6), 1000, true),
+            (None, 1000, true),
+        ] {
+            let current = schedule.while_keeping(last_record.map(Offset::from));
+            let found = current.is_pass_due(WallMillis::from_millis(now), Offset::MAX);
+            assert_eq!(found, is_due, "{last_record:?} at {now}");
+        }
+    }
 
     /// Invariant R10: another replica may still need a tombstone at or above `deletable_end`, even
     /// after the tombstone has expired.

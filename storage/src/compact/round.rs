@@ -136,6 +136,7 @@ impl CompactionPass<'_> {
             delete_retention: compaction.delete_retention,
             deletable_end: shared.mailbox.tombstone_removal_end_offset(),
             last_expired: header_scan.last_expired,
+            last_record: self.log.kept_last_record(),
             producers: &producers,
             records_bytes_max: compaction.records_bytes_max,
         };
@@ -201,6 +202,7 @@ impl CompactionPass<'_> {
             epoch: None,
             records_dropped: 0,
             first_expiring: None,
+            last_tombstone: None,
         };
         let mut report = CleanReport {
             segments_before: members.len(),
@@ -236,7 +238,10 @@ impl CompactionPass<'_> {
             rules.now,
             rules.delete_retention,
         );
-        Ok((report, deletes))
+        Ok((
+            report,
+            deletes.with_last_tombstone(pass_state.last_tombstone),
+        ))
     }
 
     /// Asks the log's writer to replace the original segments with the compacted copy `cleaned`,

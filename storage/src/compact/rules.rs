@@ -6,6 +6,8 @@
 //!   horizon once its transaction has no batches left.
 //! - Invariant R10: tombstones and markers are also kept while another replica may still need them.
 //!   A replica that missed a tombstone or a marker would keep deleted or aborted records.
+//! - The log's last record is kept, because some consumers wait for it to know that they have read
+//!   everything. A topic with `max.compaction.lag.ms` has no such exception.
 //! - Records without a key are removed. No record could ever supersede them, and a compacted topic
 //!   does not accept them.
 //! - Records beyond the range that the offset map covers are kept, unless they were aborted. A
@@ -105,6 +107,8 @@ pub(crate) struct CompactionRules<'a> {
     /// The last offset of the newest batch whose delete horizon has passed, within the range being
     /// compacted.
     pub(crate) last_expired: Option<Offset>,
+    /// The offset of the log's last record, if that record must be kept.
+    pub(crate) last_record: Option<Offset>,
     pub(crate) producers: &'a LastBatchesByProducer,
     /// The maximum decompressed size of a batch, in bytes. A larger batch makes the compaction
     /// fail.
@@ -132,6 +136,8 @@ pub(crate) struct BatchCompactionResult {
     /// - For dropped transactional data, this is the time to check whether the transaction's marker
     ///   has become removable.
     pub(crate) expires: Option<WallMillis>,
+    /// Whether `expires` concerns only the log's last record, which stays until a later write.
+    pub(crate) awaits_write: bool,
 }
 
 /// Decodes the transaction marker in a control batch. Returns `None` if the batch is empty or holds
@@ -171,6 +177,7 @@ impl CompactionRules<'_> {
             kept: RetainedBatchContent::Whole,
             records_dropped: 0,
             expires: None,
+            awaits_write: false,
         })
     }
 
@@ -201,6 +208,7 @@ impl CompactionRules<'_> {
             kept,
             records_dropped: 0,
             expires: (is_unneeded && !is_needed).then(|| self.effective_delete_horizon(header)),
+            awaits_write: false,
         })
     }
 
@@ -215,6 +223,7 @@ impl CompactionRules<'_> {
         let mut kept: Vec<RawRecord<'_>> = Vec::new();
         let mut records_dropped = 0;
         let mut has_tombstone = false;
+        let mut has_earlier_tombstone = false;
         for raw in records.iter_raw() {
             let raw = raw?;
             let is_tombstone = raw.record.value.is_none();
@@ -222,8 +231,10 @@ impl CompactionRules<'_> {
             // inside this batch. Keep the records from there on, for the next pass to examine.
             let is_judged = raw.record.offset < self.end;
             let is_over = is_tombstone && self.may_drop_tombstones_or_marker(header);
-            if !is_judged || (self.is_latest_for_key(&raw) && !is_over) {
+            let is_last = Some(raw.record.offset) == self.last_record;
+            if !is_judged || is_last || (self.is_latest_for_key(&raw) && !is_over) {
                 has_tombstone |= is_tombstone && is_judged;
+                has_earlier_tombstone |= is_tombstone && is_judged && !is_last;
                 kept.push(raw);
             } else {
                 records_dropped += 1;
@@ -242,6 +253,7 @@ impl CompactionRules<'_> {
             kept,
             records_dropped,
             expires: has_tombstone.then(|| self.effective_delete_horizon(header)),
+            awaits_write: has_tombstone && !has_earlier_tombstone,
         })
     }
 
@@ -312,6 +324,7 @@ impl CompactionRules<'_> {
             kept,
             records_dropped: u64::try_from(header.record_count()).unwrap_or_default(),
             expires: may_free_marker.then(|| self.new_delete_horizon()),
+            awaits_write: false,
         })
     }
 }

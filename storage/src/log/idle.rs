@@ -1,5 +1,5 @@
-//! Compacts an idle log up to its end, including the active segment, so that the log's last
-//! tombstones are removed too.
+//! Compacts an idle log up to its end, including the active segment, so that the values of deleted
+//! keys are removed there too.
 //!
 //! - A log is idle when its files have not been written for the longer of `segment.ms` and
 //!   `delete.retention.ms`. Idleness does not depend on record timestamps, because clients choose

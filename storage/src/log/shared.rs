@@ -299,6 +299,11 @@ impl LogShared {
         durable.stable_end = stable_end;
     }
 
+    /// The last stable offset.
+    pub(crate) fn stable_end(&self) -> Offset {
+        self.lock().stable_end
+    }
+
     /// The offset below which the cleaner may work: the lower of the last stable offset and the
     /// journal's recovery point.
     pub(crate) fn cleanable_end_offset(&self) -> Offset {

@@ -149,8 +149,9 @@ fn stores(lab: &Lab, id: i32, text: &str) -> Option<bool> {
 }
 
 /// R10. A tombstone stayed until more was written, and in the active segment it was never seen.
+/// Only the log's last record may wait for a later write.
 #[test]
-fn an_idle_topic_loses_its_tombstone_on_all_replicas_after_a_restart() {
+fn an_idle_topic_loses_its_tombstones_on_all_replicas_after_a_restart() {
     let mut lab = Lab::three();
     lab.listen("PLAINTEXT", &["log.cleaner.backoff.ms=50"]);
     lab.run("cluster health --wait --brokers 3", "");
@@ -161,7 +162,7 @@ fn an_idle_topic_loses_its_tombstone_on_all_replicas_after_a_restart() {
     );
     lab.run(
         "produce t -K : --null-on-empty",
-        "deleted:value\nkept:value\ndeleted:\n",
+        "deleted:value\nkept:value\ndeleted:\nlast:\n",
     );
     let settings = [
         "log.cleaner.backoff.ms=50",
@@ -169,8 +170,16 @@ fn an_idle_topic_loses_its_tombstone_on_all_replicas_after_a_restart() {
     ];
     lab.listen("PLAINTEXT", &settings);
     for id in IDS {
-        until("only the live key is stored", || {
+        until("the deleted key is gone", || {
             stores(&lab, id, "deleted") == Some(false) && stores(&lab, id, "kept") == Some(true)
+        });
+    }
+    let keys = lab.run("consume t --from-beginning --exit -f %k,", "");
+    assert_eq!(keys.trim(), "kept,last,");
+    lab.run("produce t -K :", "later:value\n");
+    for id in IDS {
+        until("the last tombstone is gone", || {
+            stores(&lab, id, "last") == Some(false)
         });
     }
 }

@@ -145,6 +145,55 @@ fn an_idle_log_is_cleaned_to_its_end_whatever_its_dirty_ratio_is() {
     assert_eq!(txn_markers(&log), []);
 }
 
+/// An idle log whose last batch has two tombstones, at the offsets 2 and 3, long after they have
+/// expired.
+fn idle_with_tombstones(config: &Arc<LogConfig>) -> (Bench, PartitionLog) {
+    let (_disk, bench, mut log) = open(config);
+    append_keyed(&mut log, &[("gone", Some("x")), ("last", Some("x"))]);
+    append_keyed(&mut log, &[("gone", None), ("last", None)]);
+    commit_and_flush(&mut log, &bench);
+    for _ in 0..2 {
+        bench.clock.advance(config.segment.age);
+        log.remove_passed(bench.clock.wall());
+        bench.dir.run_pending();
+        assert_eq!(compact_until_no_pass_is_due(&mut log, &bench), 1);
+    }
+    (bench, log)
+}
+
+fn offsets(log: &PartitionLog) -> Vec<i64> {
+    read_records(log).iter().map(|it| it.offset).collect()
+}
+
+#[test]
+fn the_last_record_stays_without_further_rounds_until_a_later_write() {
+    let (bench, mut log) = idle_with_tombstones(&config());
+    assert_eq!(offsets(&log), [3]);
+    bench.clock.advance(config().segment.age);
+    assert_eq!(compact_until_no_pass_is_due(&mut log, &bench), 0);
+    assert!(!find_compacted_log(&bench, key(0)).may_remove_deletes());
+    assert_eq!(bench.dir.holdups(), []);
+
+    append_keyed(&mut log, &[("later", Some("x"))]);
+    assert_eq!(compact_until_no_pass_is_due(&mut log, &bench), 0);
+    commit_and_flush(&mut log, &bench);
+    assert_eq!(compact_until_no_pass_is_due(&mut log, &bench), 1);
+    assert_eq!(offsets(&log), [4]);
+}
+
+#[test]
+fn the_last_record_goes_if_the_topic_limits_the_compaction_lag() {
+    let config = Arc::new(LogConfig {
+        compaction: CompactionConfig {
+            lag_max: Some(Duration::from_hours(1000)),
+            ..config().compaction.clone()
+        },
+        ..LogConfig::clone(&config())
+    });
+    let (_bench, log) = idle_with_tombstones(&config);
+    assert!(offsets(&log).is_empty());
+}
+
 /// This imitates `__consumer_offsets` and `__transaction_state`, whose keys are constantly created
 /// and deleted.
 #[test]
