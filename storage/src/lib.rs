@@ -45,5 +45,5 @@ pub use recovery::OpenError;
 pub use segment::scan::ScanError;
 pub use view::{
     Excerpt, FileRange, LogReader, LogView, ReadError, ReadLimits, Scrubbed, SegmentOutline,
-    TimestampHit,
+    Sifted, TimestampHit,
 };

@@ -9,7 +9,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwapOption;
@@ -215,6 +215,8 @@ pub(crate) struct Segment {
     /// salvaged into new segments.
     is_suspect: AtomicBool,
     pub(crate) verification_cache: VerificationCache,
+    /// The byte position after the last batch without records that verification has met.
+    empty_batches_end: AtomicU64,
 }
 
 impl Segment {
@@ -249,6 +251,7 @@ impl Segment {
             is_excerpt: false,
             is_suspect: AtomicBool::new(false),
             verification_cache: VerificationCache::default(),
+            empty_batches_end: AtomicU64::new(0),
         }
     }
 
@@ -336,6 +339,19 @@ impl Segment {
         if error.is_damage() {
             self.report_suspected_damage(error);
         }
+    }
+
+    /// Remembers the batch at `position` if it has no records.
+    pub(crate) fn note_batch(&self, position: u64, header: &BatchHeader) {
+        if header.record_count() == 0 {
+            let end = position + header.size() as u64;
+            self.empty_batches_end.fetch_max(end, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether a batch without records is known to lie at or after `position`.
+    pub(crate) fn has_empty_batch_from(&self, position: u64) -> bool {
+        position < self.empty_batches_end.load(Ordering::Relaxed)
     }
 
     pub(crate) fn base(&self) -> Offset {

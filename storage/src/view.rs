@@ -38,11 +38,13 @@ use crate::time::WallMillis;
 
 mod copies;
 mod damage;
+mod empty_batches;
 mod excerpt;
 mod invariants;
 mod verified;
 
 pub use damage::Scrubbed;
+pub use empty_batches::Sifted;
 pub use excerpt::{Excerpt, SegmentOutline};
 
 pub(crate) use copies::SegmentCopy;
@@ -153,7 +155,8 @@ impl ReadError {
     }
 }
 
-/// A byte range of a segment file that holds zero or more whole batches.
+/// A byte range of a segment file that holds zero or more whole batches, or the copy that
+/// [`FileRange::without_empty_batches`] has made of some of them.
 ///
 /// The bytes do not change while this value exists, even if the log is truncated or the file is
 /// removed.
@@ -210,8 +213,8 @@ impl FileRange {
         }
     }
 
-    /// The segment file, or `None` if the range is empty. When descriptors are scarce, a small
-    /// range reopens its file on demand, and `File::fd` may return `None`.
+    /// The segment file, or `None` if the range is empty or exists only in memory. When descriptors
+    /// are scarce, a small range reopens its file on demand, and `File::fd` may return `None`.
     pub fn file(&self) -> Option<&dyn File> {
         self.file.as_deref()
     }
@@ -254,7 +257,11 @@ impl FileRange {
         match (self.file(), end) {
             (Some(file), Some(_)) => read_exact_at(file, buf, self.position + skip),
             _ if buf.is_empty() => Ok(()),
-            _ => Err(io::ErrorKind::UnexpectedEof.into()),
+            (_, end) => {
+                let bytes = end.and_then(|end| self.in_memory(skip..end));
+                buf.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
+                Ok(())
+            }
         }
     }
 

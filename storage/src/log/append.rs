@@ -22,6 +22,7 @@ use crate::producer_state::{
     AppendOrigin, AppendedBatch, ArrivalTimeRange, MarkerAppend, ProducerAppend, ProducerError,
     StagedProducers, TxnContext, TxnVersion, Verdict,
 };
+use crate::segment::trust::RecentWrites;
 use crate::time::WallMillis;
 use crate::validate::{Arrival, Policy, ValidateError, Validated, validate};
 use crate::view::{SegmentCopy, Tail};
@@ -514,6 +515,10 @@ impl PartitionLog {
         }
         if let Some(epoch) = header.leader_epoch() {
             self.record_epoch_start(epoch, header.base_offset());
+        }
+        if header.record_count() == 0 {
+            // Readers find such a batch by verifying it, so it must not count as trusted.
+            self.active.written = RecentWrites::default();
         }
         self.active.size += header.size() as u64;
         self.bounds.log_end = header.next_offset();

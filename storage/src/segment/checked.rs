@@ -199,6 +199,7 @@ impl OffsetAndEpochChecker<'_> {
                     && (base == next || self.agrees_with_index(position, last))
             }
         };
+        self.expected.segment.segment.note_batch(position, header);
         self.previous = Some((position, last));
         self.next = BatchBoundary::After(position + header.size() as u64, header.next_offset());
         let epoch = self.expected.epochs.epoch_for_offset(last);

@@ -1,5 +1,5 @@
-//! Copies of segment bytes that were in memory anyway, and that save a reader from reading the
-//! file.
+//! Copies of segment bytes. Most were in memory anyway, and save a reader from reading the file.
+//! Others join batches that lie apart, and save a reader from fetching each on its own.
 //!
 //! A copy is optional. Its memory is limited whatever the number of logs and readers, and a reader
 //! that gets none reads the file.
@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use ottla_platform::sync::Mutex;
@@ -30,6 +31,10 @@ const BUFFER_COUNT: usize = 8;
 static BUFFERS: Mutex<[Option<Vec<u8>>; BUFFER_COUNT]> =
     Mutex::new([const { Some(Vec::new()) }; BUFFER_COUNT]);
 
+/// The size limit of all joined batches in the process.
+const JOINED_BYTES_MAX: usize = 32 << 20;
+static JOINED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
 thread_local! {
     static LATEST_APPENDS: RefCell<VecDeque<Arc<SegmentCopy>>> = const { RefCell::new(VecDeque::new()) };
 }
@@ -42,6 +47,8 @@ pub(crate) struct SegmentCopy {
     pub(super) range: Range<u64>,
     /// The index in [`BUFFERS`] to which a borrowed buffer returns.
     home: Option<usize>,
+    /// This copy's share of [`JOINED_BYTES`].
+    joined_bytes: usize,
 }
 
 impl SegmentCopy {
@@ -55,6 +62,7 @@ impl SegmentCopy {
             buffer: batch.to_vec(),
             range: position..position + batch.len() as u64,
             home: None,
+            joined_bytes: 0,
         });
         let weak = Arc::downgrade(&copy);
         LATEST_APPENDS.with_borrow_mut(|latest| {
@@ -72,6 +80,22 @@ impl SegmentCopy {
             buffer: buffers.get_mut(home)?.take()?,
             range: 0..0,
             home: Some(home),
+            joined_bytes: 0,
+        })
+    }
+
+    /// An empty copy with a buffer of `size` bytes for joining batches, or `None` if such buffers
+    /// have reached their limit.
+    pub(super) fn for_joining(size: usize) -> Option<Self> {
+        let add = |used: usize| Some(used + size).filter(|sum| *sum <= JOINED_BYTES_MAX);
+        JOINED_BYTES
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .ok()?;
+        Some(Self {
+            buffer: vec![0; size],
+            range: 0..0,
+            home: None,
+            joined_bytes: size,
         })
     }
 
@@ -85,6 +109,9 @@ impl SegmentCopy {
 
 impl Drop for SegmentCopy {
     fn drop(&mut self) {
+        if self.joined_bytes > 0 {
+            JOINED_BYTES.fetch_sub(self.joined_bytes, Ordering::Relaxed);
+        }
         if let Some(home) = self.home
             && let Some(place) = BUFFERS.lock().get_mut(home)
         {
@@ -109,12 +136,22 @@ mod tests {
             buffer: b"ownFOREIGN".to_vec(),
             range: 10..13,
             home: None,
+            joined_bytes: 0,
         };
         assert_eq!(copy.get(10..13).unwrap(), b"own");
         assert_eq!(copy.get(11..12).unwrap(), b"w");
         for outside in [9..12, 10..14, 13..15] {
             assert_eq!(copy.get(outside), None);
         }
+    }
+
+    #[test]
+    fn joined_batches_share_one_limit() {
+        let half = JOINED_BYTES_MAX / 2 + 1;
+        let first = SegmentCopy::for_joining(half).unwrap();
+        assert!(SegmentCopy::for_joining(half).is_none());
+        drop(first);
+        assert!(SegmentCopy::for_joining(half).is_some());
     }
 
     #[test]

@@ -148,11 +148,18 @@ impl LogView {
             .ok_or_else(invalid)?;
         let base = first.header().base_offset().min(start);
         let mut segment_state = ActiveSegmentState::new(base, &SegmentConfig::default());
+        let mut segment = Segment::new_unsealed(
+            base,
+            Arc::new(SegmentDir::new(Arc::new(StdFs), PathBuf::new())),
+            Some(file),
+        );
+        segment.is_excerpt = true;
         let mut epochs = EpochCache::new();
         let mut log_end = start;
         for batch in Batches::new(records) {
             let header = *batch.map_err(|_| invalid())?.header();
             add_batch_to_index(&mut segment_state.index, None, &header, segment_state.size);
+            segment.note_batch(segment_state.size, &header);
             segment_state.size += header.size() as u64;
             if let Some(epoch) = header.leader_epoch() {
                 epochs.assign(epoch, header.base_offset());
@@ -165,12 +172,6 @@ impl LogView {
         }
         let mut transactions = TransactionsView::default();
         transactions.aborted = aborted.snapshot();
-        let mut segment = Segment::new_unsealed(
-            base,
-            Arc::new(SegmentDir::new(Arc::new(StdFs), PathBuf::new())),
-            Some(file),
-        );
-        segment.is_excerpt = true;
         Ok(Self {
             log_start: start,
             log_end,

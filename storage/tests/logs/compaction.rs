@@ -22,6 +22,7 @@ use ottla_storage::{Clock, FileRange, LogReader, Offset, ProducerEpoch, Producer
 mod checkpoint;
 mod cleaner;
 mod crash;
+mod empty_batches;
 mod holdups;
 mod idle;
 pub mod support;
