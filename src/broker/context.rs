@@ -84,8 +84,6 @@ impl ConnectionContext {
 pub struct Learned {
     /// Whether the client has named librdkafka, or a binding of it, as its software.
     pub(crate) is_librdkafka: Cell<bool>,
-    /// Whether the client has named Kafka's Java library as its software.
-    pub(crate) is_java: Cell<bool>,
     /// Whether the client's batches get an [`OrderGuard`](ottla_replica::request::OrderGuard).
     pub(crate) needs_order_guard: Cell<bool>,
     /// `Some` during a dry run of a handler, which only checks the request's authorization (see the

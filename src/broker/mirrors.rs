@@ -46,21 +46,28 @@ pub struct Call {
     pub answer: oneshot::Sender<Result<Vec<u8>, String>>,
 }
 
-/// Authorizes `operation` on the cluster and passes the request to the mirror task. Returns the
-/// response's error code, message and JSON.
+/// A response's error code, message and JSON.
+pub(crate) type MirrorAnswer = (ErrorCode, Option<Cow<'static, str>>, Vec<u8>);
+
+/// Returns the answer for a client that may not perform `operation` on the cluster.
+pub(crate) fn refusal(cx: &Context, operation: Operation) -> Option<MirrorAnswer> {
+    if authorize(cx, operation, Resource::Cluster) {
+        return None;
+    }
+    let reason =
+        format!("this needs the {operation} permission on the cluster that has the mirror");
+    let code = ErrorCode::ClusterAuthorizationFailed;
+    Some((code, Some(reason.into()), Vec::new()))
+}
+
+/// Authorizes `operation` on the cluster and passes the request to the mirror task.
 pub(crate) async fn call_mirror_task(
     cx: &Context,
     operation: Operation,
     asked: Asked,
-) -> (ErrorCode, Option<Cow<'static, str>>, Vec<u8>) {
-    if !authorize(cx, operation, Resource::Cluster) {
-        let reason =
-            format!("this needs the {operation} permission on the cluster that has the mirror");
-        return (
-            ErrorCode::ClusterAuthorizationFailed,
-            Some(reason.into()),
-            Vec::new(),
-        );
+) -> MirrorAnswer {
+    if let Some(refusal) = refusal(cx, operation) {
+        return refusal;
     }
     let answered = async {
         let (answer, answered) = oneshot::channel();

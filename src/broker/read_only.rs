@@ -2,14 +2,15 @@
 //! a cluster that was made read-only (decision 0052). `refuses_api` lists the affected APIs.
 //!
 //! A switch that has made the cluster read-only can still be undone. Applications are then only
-//! *paused*: they get errors that their libraries retry or, in an open transaction, abort. The
-//! errors of a standby are final.
+//! *paused*: an open transaction may finish, and everything else gets errors that the libraries
+//! retry. The errors of a standby are final.
 //!
 //! This module does not check topic settings or schemas. The controller checks topic settings,
 //! because some of them can be changed on a standby. The schema registry refuses schema changes
 //! with its own error message.
 
 use ottla_metadata::MetadataImage;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::ReadOnly;
 
 use ottla_wire::api::ApiKey;
@@ -42,7 +43,7 @@ pub(crate) fn only_pauses(cx: &Context) -> bool {
 }
 
 /// The error with which a request is refused on its arrival. A paused client's writes pass, and are
-/// refused by [`write_error`].
+/// checked by [`write_error`].
 pub(crate) fn arrival_error(cx: &Context, image: &MetadataImage) -> Option<ErrorCode> {
     refusal_reason_in_image(cx, image)?;
     match (cx.api, only_pauses(cx)) {
@@ -60,19 +61,24 @@ pub(crate) fn arrival_error(cx: &Context, image: &MetadataImage) -> Option<Error
     }
 }
 
-/// The error for records or offsets that are about to be written. A switch waits for open
-/// transactions, so their producers must abort instead of retrying. A transaction that is not open
-/// yet does not get here, because its coordinator makes it wait.
-pub(crate) fn write_error(cx: &Context, is_in_transaction: bool) -> ErrorCode {
-    // Java clients before 2.7 cannot abort after `INVALID_PRODUCER_EPOCH`. Version 9 came with 2.8.
-    let is_recent_java = cx.connection.learned.is_java.get() && cx.version >= 9;
-    match cx.api {
-        ApiKey::TxnOffsetCommit => ErrorCode::IllegalGeneration,
-        _ if only_pauses(cx) && !is_in_transaction => ErrorCode::NotEnoughReplicas,
-        // Kafka Streams recovers from this error, but librdkafka does not.
-        _ if only_pauses(cx) && is_recent_java => ErrorCode::InvalidProducerEpoch,
-        _ => ErrorCode::PolicyViolation,
+/// The error for records or offsets that are about to be written, if they must be refused. A
+/// transaction that is not open yet does not get here, because its coordinator makes it wait.
+pub(crate) fn write_error(
+    cx: &Context,
+    image: &MetadataImage,
+    is_in_transaction: bool,
+) -> Option<ErrorCode> {
+    refusal_reason_in_image(cx, image)?;
+    if !only_pauses(cx) {
+        return arrival_error(cx, image);
     }
+    if is_in_transaction && image.supports(Feature::FinishingTransactions) {
+        return None;
+    }
+    Some(match cx.api {
+        ApiKey::TxnOffsetCommit => ErrorCode::CoordinatorLoadInProgress,
+        _ => ErrorCode::NotEnoughReplicas,
+    })
 }
 
 /// Whether a read-only cluster refuses requests of `api`. `copies_users` matters only for a standby

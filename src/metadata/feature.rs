@@ -143,6 +143,9 @@ features! {
     History: 24, "keeping the charts across restarts", blocked by [], loses [];
     /// Transactions and committed offsets wait for the disk while any user's topic does.
     DurableCoordinators: 25, "durable transactions and offsets beside durable topics", blocked by [], loses [];
+    /// A read-only cluster lets an open transaction write and finish. Upgrade the cluster's standbys
+    /// first, because a standby of release 0.1.5 does not wait for such a transaction.
+    FinishingTransactions: 26, "finishing transactions during a pause", blocked by [], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several usages block a downgrade, the one
@@ -336,6 +339,7 @@ mod tests {
                 (Feature::ShareTurns, 24),
                 (Feature::History, 24),
                 (Feature::DurableCoordinators, 25),
+                (Feature::FinishingTransactions, 26),
             ]
         );
         for (feature, constant, level) in released {

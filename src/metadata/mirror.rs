@@ -23,8 +23,8 @@ use crate::{Overrides, TopicImage};
 pub use crate::epochs::MIRROR_LEAD as EPOCH_MARGIN;
 pub use history::{MirrorHistory, MissedRecords, PromotedTopic};
 pub use standby::{
-    BrokerStart, INVENTORY_SCOPE, PasswordPair, ReadOnly, Site, SourcePosition, StandbyChange,
-    Standing, USERS_SCOPE,
+    BrokerStart, INVENTORY_SCOPE, OpenTransactions, PasswordPair, ReadOnly, Site, SourcePosition,
+    StandbyChange, Standing, TRANSACTIONS_SCOPE, USERS_SCOPE,
 };
 
 /// When a mirrored topic is promoted (made writable), the cluster's next producer id moves this far

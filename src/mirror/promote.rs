@@ -1,7 +1,8 @@
 //! Makes mirrored topics writable.
 //!
 //! 1. A planned promotion checks that the source's end offsets are stable, that nothing is missing
-//!    and that no transaction is open.
+//!    and that no transaction is open. A read-only source is first asked for the transactions
+//!    that may still write.
 //! 2. The topics are frozen in a new leader epoch. Once the replicas have settled, no later leader
 //!    can have a longer log.
 //! 3. A planned promotion copies the offsets, and checks the source's ends again. After any failure
@@ -16,6 +17,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use ottla_client::mirror::{PartitionState, Receipt, SyncStatus, TopicReceipt, TopicStatus};
 use ottla_client::{At, Metadata, RETRY_BACKOFF};
+use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{MirrorChange, MirrorState, Phase};
 use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_platform::collect::CollectTree as _;
@@ -111,6 +113,7 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
     if dry_run && sync.is_standby {
         return attempt.rehearse(&metadata, sync).await;
     }
+    check_transactions_have_ended(&mut sync, &metadata).await?;
     let ends = attempt.steady_ends(&mut sync).await?;
     let gathered = local.gather(Some(name), Scope::Producers).await?;
     sync.sync_starts(&gathered).await?;
@@ -145,6 +148,31 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
     attempt.thaw_on_error(promoted.await).await?;
     sync.note_writable_source();
     attempt.finish(topics, sync.status).await
+}
+
+/// A read-only source lets its open transactions finish, and no new one begin. Its logs are
+/// therefore final once none is open.
+async fn check_transactions_have_ended(sync: &mut Syncer<'_>, metadata: &Metadata) -> Result<()> {
+    let lets_finish = sync
+        .inventory
+        .as_ref()
+        .is_some_and(|it| it.is_read_only && Feature::FinishingTransactions.exists_at(it.level));
+    if !lets_finish {
+        return Ok(());
+    }
+    let mut answers = Vec::new();
+    for broker in metadata.brokers.keys() {
+        let answer = sync.source.open_transactions(*broker).await;
+        answers.push(answer.map_err(|error| {
+            NotYet(format!(
+                "broker {broker} of the source has not listed its open transactions: {error:#}"
+            ))
+        })?);
+    }
+    match verdicts::unfinished_transactions(&answers) {
+        Some(reason) => bail!(NotYet(reason)),
+        None => Ok(()),
+    }
 }
 
 async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -> Result<Receipt> {

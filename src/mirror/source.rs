@@ -14,7 +14,9 @@ use ottla_config::ConfigSource;
 use ottla_metadata::Overrides;
 use ottla_metadata::acl::{Acl, Operation};
 use ottla_metadata::feature::Feature;
-use ottla_metadata::mirror::{Mirror, MirrorOptions, SourcePosition, USERS_SCOPE};
+use ottla_metadata::mirror::{
+    Mirror, MirrorOptions, OpenTransactions, SourcePosition, TRANSACTIONS_SCOPE, USERS_SCOPE,
+};
 use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
 use ottla_platform::collect::CollectTree as _;
 use ottla_security::allowlist::Allowlist;
@@ -219,6 +221,18 @@ impl Source {
         let answer = self.client.call_known(&request).await.map_err(explained)?;
         let response = answer.decode()?;
         answer.check(response.error_code).map_err(explained)?;
+        Ok(from_json(&response.mirrors)?)
+    }
+
+    /// Asks one broker of a source at feature level 26 or above.
+    pub(super) async fn open_transactions(&mut self, broker: i32) -> Result<OpenTransactions> {
+        let request = DescribeMirrorsRequest {
+            name: None,
+            scope: TRANSACTIONS_SCOPE,
+        };
+        let answer = self.client.broker(broker)?.call(&request).await?;
+        let response = answer.decode()?;
+        answer.check(response.error_code)?;
         Ok(from_json(&response.mirrors)?)
     }
 

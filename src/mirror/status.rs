@@ -33,8 +33,8 @@ pub(super) enum Scope {
     Producers = 2,
     /// The id of the cluster's incarnation. Mirrors in other clusters request it.
     Incarnation = 3,
-    /// The cluster's position in its metadata history. The codes 4 and 5 request the inventory and
-    /// the users.
+    /// The cluster's position in its metadata history. The codes 4, 5 and 7 request the inventory,
+    /// the users and the open transactions.
     Position = 6,
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod problems;
 pub(crate) mod records;
 pub(crate) mod run;
 pub(crate) mod secured;
+pub(crate) mod transaction;
 mod wait;
 
 use std::fs;

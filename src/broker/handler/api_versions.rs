@@ -20,8 +20,7 @@ const FIRST_VERSION_WITH_SOFTWARE_NAME: i16 = 3;
 /// The Java client and franz-go. Like librdkafka, they lose or repeat records if a batch is
 /// overtaken, and they retry the refusal that prevents it safely. Some other clients lose records
 /// in that retry (decision 0058).
-const GUARDED_SOFTWARE: [&str; 2] = [JAVA_SOFTWARE, "kgo"];
-const JAVA_SOFTWARE: &str = "apache-kafka-java";
+const GUARDED_SOFTWARE: [&str; 2] = ["apache-kafka-java", "kgo"];
 /// The software name of ottla's own client. The response lists the ottla-specific APIs only to a
 /// client with this name.
 const OTTLA_SOFTWARE_NAME: &str = "ottla";
@@ -59,9 +58,6 @@ pub(crate) async fn handle<'r>(
     let is_guarded = GUARDED_SOFTWARE.contains(&&*request.client_software_name);
     let learned = &cx.connection.learned;
     learned.is_librdkafka.set(is_librdkafka);
-    learned
-        .is_java
-        .set(request.client_software_name == JAVA_SOFTWARE);
     learned.needs_order_guard.set(is_librdkafka || is_guarded);
     if cx.version >= FIRST_VERSION_WITH_SOFTWARE_NAME {
         let [name, version] = names.map(|name| shortened(name).to_owned());

@@ -1,37 +1,78 @@
 //! `DescribeMirrors`: reports the status of cluster mirrors, for the whole cluster or for this
 //! broker alone. A mirror that copies from this cluster also uses this API, to learn what there is
-//! to copy and to export the users' credentials.
+//! to copy, to export the users' credentials, and to wait for open transactions.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use ottla_metadata::mirror::{INVENTORY_SCOPE, USERS_SCOPE};
-use ottla_metadata::{MetadataImage, TopicId};
+use ottla_coordinator::transaction::request::ListFilter;
+use ottla_coordinator::transaction::state::State;
+use ottla_metadata::mirror::{INVENTORY_SCOPE, OpenTransactions, TRANSACTIONS_SCOPE, USERS_SCOPE};
+use ottla_metadata::{MetadataImage, TRANSACTION_TOPIC, TopicId};
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 
+use super::list_transactions::list_transactions_in_partition;
 use crate::authorize::{Operation, Resource, has_authorizer, permits};
 use crate::context::Context;
-use crate::mirrors::{Asked, call_mirror_task};
+use crate::mirrors::{Asked, MirrorAnswer, call_mirror_task, refusal};
+
+/// The number of open transactions that one broker names.
+const NAMED_TRANSACTIONS_MAX: usize = 20;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: DescribeMirrorsRequest<'r>,
 ) -> DescribeMirrorsResponse<'r> {
-    let (error_code, error_message, mirrors) = match authorized_query(cx, request) {
-        Ok(asked) => call_mirror_task(cx, Operation::Describe, asked).await,
-        Err(reason) => (
-            ErrorCode::ClusterAuthorizationFailed,
-            Some(reason.into()),
-            Vec::new(),
-        ),
+    let (error_code, error_message, mirrors) = if request.scope == TRANSACTIONS_SCOPE {
+        describe_open_transactions(cx).await
+    } else {
+        match authorized_query(cx, request) {
+            Ok(asked) => call_mirror_task(cx, Operation::Describe, asked).await,
+            Err(reason) => (
+                ErrorCode::ClusterAuthorizationFailed,
+                Some(reason.into()),
+                Vec::new(),
+            ),
+        }
     };
     DescribeMirrorsResponse {
         throttle_time_ms: 0,
         error_code,
         error_message,
         mirrors: mirrors.into(),
+    }
+}
+
+/// A coordinator that cannot list its transactions is left out of the answer's partitions.
+async fn describe_open_transactions(cx: &Context) -> MirrorAnswer {
+    if let Some(refusal) = refusal(cx, Operation::Describe) {
+        return refusal;
+    }
+    let image = cx.broker.metadata.image();
+    let topic = image.topics().by_name(TRANSACTION_TOPIC);
+    let mut open = OpenTransactions {
+        is_read_only: image.read_only().is_some(),
+        partition_count: topic.map_or(0, |it| it.partition_count()),
+        ..OpenTransactions::default()
+    };
+    let is_open = |state: &State| matches!(state, State::Ongoing | State::Prepare { .. });
+    let filter = ListFilter {
+        states: Some(State::ALL.into_iter().filter(is_open).collect()),
+        ..ListFilter::default()
+    };
+    for partition in cx.broker.transactions.led(&image) {
+        if let Ok(listed) = list_transactions_in_partition(cx, partition, &filter).await {
+            let room = NAMED_TRANSACTIONS_MAX - open.ids.len();
+            let ids = listed.iter().take(room).map(|it| it.id.to_string());
+            open.ids.extend(ids);
+            open.partitions.push(partition.get());
+        }
+    }
+    match serde_json::to_vec(&open) {
+        Ok(json) => (ErrorCode::None, None, json),
+        Err(error) => unreachable!("numbers and strings are valid JSON: {error}"),
     }
 }
 

@@ -86,7 +86,7 @@ async fn list_matching_transactions(
 
 /// Lists the matching transactions of one `__transaction_state` partition.
 /// The list is fetched in pages, so that the coordinator can serve producers between two pages.
-async fn list_transactions_in_partition(
+pub(super) async fn list_transactions_in_partition(
     cx: &Context,
     partition: PartitionIndex,
     filter: &ListFilter,

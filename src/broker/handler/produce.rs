@@ -390,13 +390,15 @@ fn order_guard(cx: &Context, replica: &Replica, batch: &[u8]) -> Option<OrderGua
     OrderGuard::new(replica, batch)
 }
 
-/// Refuses all remaining batches. It runs just before the append, so that their order guards report
-/// the failure.
-fn refuse_as_read_only(cx: &Context, resolved: &mut ResolvedRequest) {
+/// Refuses the batches that a read-only cluster does not take. It runs just before the append, so
+/// that their order guards report the failure.
+fn refuse_as_read_only(cx: &Context, image: &MetadataImage, resolved: &mut ResolvedRequest) {
     for batch in resolved.batches.iter_mut().filter(|it| it.target.is_ok()) {
-        let code = read_only::write_error(cx, batch.sequence_in_transaction.is_some());
-        transaction::untrack_batch_unless_retriable(cx, batch, code);
-        batch.target = Err(code);
+        let is_in_transaction = batch.sequence_in_transaction.is_some();
+        if let Some(code) = read_only::write_error(cx, image, is_in_transaction) {
+            transaction::untrack_batch_unless_retriable(cx, batch, code);
+            batch.target = Err(code);
+        }
     }
 }
 
@@ -413,7 +415,7 @@ fn append_and_respond(
         PendingResults::with_memory_account(resolved.batches.len(), client_memory_account(&cx));
     let image = cx.broker.metadata.load();
     if read_only::refusal_reason_in_image(&cx, &image).is_some() {
-        refuse_as_read_only(&cx, &mut resolved);
+        refuse_as_read_only(&cx, &image, &mut resolved);
     }
     let mut left = Vec::new();
     let turn_end = (resolved.batches.len() > APPENDS_WITHOUT_YIELD_MAX)
@@ -574,17 +576,14 @@ fn finish_request(cx: &Context, resolved: &ResolvedRequest, wait: &PendingResult
     let mut leaders = BTreeMap::new();
     for (index, (batch, outcome)) in resolved.batches.iter().zip(outcomes).enumerate() {
         let mut response = match (&batch.target, outcome) {
-            (
-                Err(
-                    code @ (ErrorCode::PolicyViolation
-                    | ErrorCode::NotEnoughReplicas
-                    | ErrorCode::InvalidProducerEpoch),
-                ),
-                _,
-            ) if image.read_only().is_some() => PartitionProduceResponse {
-                error_message: image.read_only().map(|it| it.to_string().into()),
-                ..partition_error_response(batch.partition, *code)
-            },
+            (Err(code @ (ErrorCode::PolicyViolation | ErrorCode::NotEnoughReplicas)), _)
+                if image.read_only().is_some() =>
+            {
+                PartitionProduceResponse {
+                    error_message: image.read_only().map(|it| it.to_string().into()),
+                    ..partition_error_response(batch.partition, *code)
+                }
+            }
             (Err(code), _) => resolved
                 .schema_refusals
                 .get(&index)

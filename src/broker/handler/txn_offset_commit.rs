@@ -145,8 +145,8 @@ async fn commit_offsets(
             context: verify_transaction(cx, &request.group_id, &claim).await?,
         }),
     };
-    if read_only::refusal_reason(cx).is_some() {
-        return Err(read_only::write_error(cx, true));
+    if let Some(code) = read_only::write_error(cx, &cx.broker.metadata.load(), true) {
+        return Err(code);
     }
     let results = group::ask_coordinator(cx, &request.group_id, commit).await;
     let results = results.map_err(|error| refused_commit_error_code(&error))?;

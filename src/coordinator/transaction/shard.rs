@@ -322,8 +322,7 @@ impl Shard {
         let of_producer = known.ok_or(TxnError::WrongProducerId);
         let is_open = known.is_some_and(|it| it.state == State::Ongoing);
         match operation {
-            // An open transaction may still name a partition. Its write is then refused with an
-            // error after which every client can abort.
+            // A read-only cluster lets no transaction begin. An open one may still add partitions.
             Operation::Add(..) if !is_open && cx.image.read_only().is_some() => {
                 Err(TxnError::ReadOnly)
             }

@@ -17,6 +17,21 @@ use crate::record::{Record, Resource};
 /// principal.
 pub const INVENTORY_SCOPE: i8 = 4;
 pub const USERS_SCOPE: i8 = 5;
+/// The `scope` that asks one broker for its [`OpenTransactions`], from feature level 26 on.
+pub const TRANSACTIONS_SCOPE: i8 = 7;
+
+/// The transactions that have not ended at the coordinators of one broker.
+#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub struct OpenTransactions {
+    /// Whether the broker knows that the cluster is read-only, so that no further one begins.
+    pub is_read_only: bool,
+    /// The number of partitions that `__transaction_state` has.
+    pub partition_count: usize,
+    /// The partitions that this answer covers.
+    pub partitions: Vec<i32>,
+    /// Some of the transactional ids. It is empty only if no transaction is open.
+    pub ids: Vec<String>,
+}
 
 /// The state that this cluster keeps because other clusters may mirror it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]

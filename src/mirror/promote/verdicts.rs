@@ -1,6 +1,10 @@
 //! The decisions of a promotion, apart from whether the copy is complete. Pure.
 
-use ottla_metadata::mirror::{MirroredTopic, Phase, Promotion};
+use std::collections::BTreeSet;
+
+use ottla_metadata::mirror::{MirroredTopic, OpenTransactions, Phase, Promotion};
+use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::listing::listed;
 
 /// How the source's end offsets have moved while the promotion watched them. The strings list the
 /// partitions that moved last.
@@ -14,8 +18,8 @@ pub(super) enum Motion<'a> {
     Written(&'a str),
 }
 
-/// Each of the `checks` lists the partitions that have moved since the previous check. A read-only
-/// source writes only markers, so its movement never counts as `Written`.
+/// Each of the `checks` lists the partitions that have moved since the previous check. Only the end
+/// of a transaction moves a read-only source, so that never counts as `Written`.
 pub(super) fn motion(checks: &[String], is_read_only: bool) -> Motion<'_> {
     let moves: Vec<_> = checks.iter().filter(|it| !it.is_empty()).collect();
     match moves[..] {
@@ -23,6 +27,27 @@ pub(super) fn motion(checks: &[String], is_read_only: bool) -> Motion<'_> {
         [.., last] if is_read_only || moves.len() == 1 => Motion::Settling(last),
         [.., last] => Motion::Written(last),
     }
+}
+
+/// Why a transaction may still write to a read-only source, given the answers of all its brokers.
+pub(super) fn unfinished_transactions(answers: &[OpenTransactions]) -> Option<String> {
+    let ids: BTreeSet<_> = answers.iter().flat_map(|it| &it.ids).collect_tree();
+    if !ids.is_empty() {
+        return Some(format!(
+            "a transaction is open at the source (transactional id {}), which may finish or is \
+             aborted after its timeout",
+            listed(ids)
+        ));
+    }
+    if answers.is_empty() || answers.iter().any(|it| !it.is_read_only) {
+        return Some("not all brokers of the source are read-only".to_owned());
+    }
+    let covered: BTreeSet<_> = answers.iter().flat_map(|it| &it.partitions).collect_tree();
+    let is_incomplete = answers.iter().any(|it| covered.len() < it.partition_count);
+    is_incomplete.then(|| {
+        "a transaction coordinator of the source is not available: run `ottla cluster health` there"
+            .to_owned()
+    })
 }
 
 /// A topic of the mirror at the moment at which the promotion is stored.
@@ -99,6 +124,32 @@ pub(crate) mod tests {
         ] {
             assert_eq!(motion(&checks.map(str::to_owned), is_read_only), expected);
         }
+    }
+
+    #[test]
+    fn transactions_have_ended_only_if_every_coordinator_of_a_read_only_source_says_so() {
+        let answer = |is_read_only, partitions: &[i32], ids: &[&str]| OpenTransactions {
+            is_read_only,
+            partition_count: 2,
+            partitions: partitions.to_vec(),
+            ids: ids.iter().map(ToString::to_string).collect(),
+        };
+        for (second, expected) in [
+            (answer(true, &[1], &[]), None),
+            (answer(true, &[1], &["bank"]), Some("transactional id bank")),
+            (answer(true, &[], &[]), Some("is not available")),
+            (answer(true, &[0], &[]), Some("is not available")),
+            (answer(false, &[1], &[]), Some("not all brokers")),
+        ] {
+            let found = unfinished_transactions(&[answer(true, &[0], &[]), second]);
+            assert_eq!(found.is_some(), expected.is_some(), "{found:?}");
+            assert!(
+                found
+                    .zip(expected)
+                    .is_none_or(|(all, part)| all.contains(part))
+            );
+        }
+        assert!(unfinished_transactions(&[]).is_some());
     }
 
     #[test]

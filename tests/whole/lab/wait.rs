@@ -20,7 +20,7 @@ pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
 
 /// Asks until the answer is the one that is waited for.
 #[track_caller]
-pub(crate) fn until_answer<T: Debug>(ask: impl Fn() -> T, is_it: impl Fn(&T) -> bool) -> T {
+pub(crate) fn until_answer<T: Debug>(mut ask: impl FnMut() -> T, is_it: impl Fn(&T) -> bool) -> T {
     poll(|| match ask() {
         found if is_it(&found) => Ok(found),
         found => Err(format!("still {found:?}")),

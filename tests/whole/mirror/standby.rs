@@ -1,5 +1,6 @@
 //! A standby is an exact copy of a whole cluster, or says what it lacks.
 
+mod pauses;
 mod read_only;
 mod switches;
 
