@@ -38,7 +38,7 @@ impl ToErrorCode for GroupError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::NotCoordinator => ErrorCode::NotCoordinator,
-            Self::LoadInProgress => ErrorCode::CoordinatorLoadInProgress,
+            Self::LoadInProgress | Self::Restoring => ErrorCode::CoordinatorLoadInProgress,
             Self::NotAvailable => ErrorCode::CoordinatorNotAvailable,
             Self::InvalidGroupId => ErrorCode::InvalidGroupId,
             Self::InvalidSessionTimeout => ErrorCode::InvalidSessionTimeout,

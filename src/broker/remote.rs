@@ -144,6 +144,22 @@ impl Remote {
         found
     }
 
+    /// If a reader has found only batches without records from `offset` on, returns where they end.
+    pub(crate) fn end_of_empty_batches(&self, key: ReplicaKey, offset: Offset) -> Option<Offset> {
+        let log = self
+            .log(key)
+            .filter(|it| (it.start..it.end).contains(&offset.get()))?;
+        self.cache()
+            .end_of_empty_batches((key, log.lineage, offset))
+    }
+
+    pub(crate) fn note_empty_batches(&self, key: ReplicaKey, offsets: Range<Offset>) {
+        if let Some(log) = self.log(key) {
+            let start = (key, log.lineage, offsets.start);
+            self.cache().note_empty_batches(start, offsets.end);
+        }
+    }
+
     /// A counter that increases when the cache wakes its readers, for example after a download.
     /// Read the counter before a cache lookup, and pass the value to [`Self::poll_wakeup`] after a
     /// miss.

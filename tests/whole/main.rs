@@ -33,6 +33,7 @@ mod node;
 mod portable;
 mod problems;
 mod quorum;
+mod readers;
 mod reference;
 mod registry;
 mod released;

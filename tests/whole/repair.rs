@@ -187,7 +187,7 @@ fn described(lab: &Lab, node: i32) -> DescribedLog {
 }
 
 /// A node's holes: the first offset, the end, and whether they are lost.
-fn holes(lab: &Lab, node: i32) -> Vec<(i64, i64, bool)> {
+pub(crate) fn holes(lab: &Lab, node: i32) -> Vec<(i64, i64, bool)> {
     let holes = described(lab, node).holes.into_iter();
     holes
         .map(|it| (it.start_offset, it.end_offset, it.is_lost))
@@ -214,13 +214,17 @@ fn request_scrub(lab: &Lab, node: i32) {
 }
 
 /// Has a node scrub all its logs, and returns the finished pass.
-fn scrub(lab: &Lab, node: i32) -> ScrubPass {
+pub(crate) fn scrub(lab: &Lab, node: i32) -> ScrubPass {
     request_scrub(lab, node);
     until_answer(|| passes(lab, node).1, |pass| !pass.is_running)
 }
 
 /// Asks a node to skip the lost offsets, and returns them or the reason for its refusal.
-fn skip(lab: &Lab, node: i32, force: bool) -> Result<Vec<(i64, i64)>, (ErrorCode, String)> {
+pub(crate) fn skip(
+    lab: &Lab,
+    node: i32,
+    force: bool,
+) -> Result<Vec<(i64, i64)>, (ErrorCode, String)> {
     let request = RepairLogsRequest {
         topics: Some(vec![RepairLogsRequestTopic {
             topic_id: shown(lab, node).unwrap().id,

@@ -19,6 +19,8 @@
 //! - Invariant R7: a consumer gets only records below the high watermark or, with `read_committed`,
 //!   below the last stable offset. These two offsets are taken from the same view of the partition
 //!   as the records, so they are consistent.
+//! - Other clients than ottla's own get no batches without records, and no error from a closed log
+//!   or a hole (`read::stock`).
 //! - If `replica.selector.class` enables it, a consumer that names its rack may be redirected to a
 //!   replica in that rack, where it reads committed records (KIP-392).
 //!
@@ -54,6 +56,7 @@ use std::time::Duration;
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage, TopicId};
 use ottla_telemetry::clock;
 use ottla_wire::Uuid;
+use ottla_wire::header::OWN_CLIENT_ID;
 use ottla_wire::messages::fetch::{FetchRequest, FetchResponse};
 use ottla_wire::reader::DecodeError;
 
@@ -84,6 +87,8 @@ struct Fetch {
     min_bytes: u64,
     max_bytes: u64,
     viewpoint: Viewpoint,
+    /// Whether the client is neither a follower nor ottla's own, as a mirror is.
+    is_stock_consumer: bool,
     session: SessionAsk,
     /// When the request arrived. Set only for a follower that keeps several fetches in flight. The
     /// response reports how long the leader held the fetch, so that the follower can subtract that
@@ -323,6 +328,7 @@ fn decode_fetch(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
             rack: request.rack_id.into_owned(),
             origin: Some((cx.connection.listener.clone(), cx.connection.peer.ip())),
         },
+        is_stock_consumer: follower.is_none() && cx.client_id.as_deref() != Some(OWN_CLIENT_ID),
         session,
         arrived_at: grant.map(|_| clock::uptime()),
     })

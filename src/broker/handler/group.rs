@@ -26,9 +26,9 @@ pub(super) async fn ask_coordinator<Q: Question>(
     question: Q,
 ) -> Result<Q::Answer, GroupError> {
     let answer = submit_to_coordinator(cx, group, question).answer().await;
-    // Log a `TooLarge` error for the operator, because most responses of the group APIs have no
-    // field for an error message.
-    if let Err(error @ GroupError::TooLarge) = &answer {
+    // Log these errors for the operator. Most responses of the group APIs have no field for an error
+    // message, and librdkafka does not show the message of a refused conversion.
+    if let Err(error @ (GroupError::TooLarge | GroupError::NotUpgradable(_))) = &answer {
         tracing::warn!(peer = %cx.connection.peer, group = %shortened(group), api = %cx.api, "a request was refused: {error}");
     }
     answer.map_err(|error| match error {

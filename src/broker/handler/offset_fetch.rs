@@ -113,6 +113,7 @@ async fn fetch_group_offsets<'r>(
     }
     let mut allowed = Vec::new();
     let mut denied = Vec::new();
+    let mut named = Vec::new();
     let of = asked.topics.map(|topics| {
         let mut of = Vec::new();
         for topic in topics {
@@ -123,6 +124,7 @@ async fn fetch_group_offsets<'r>(
                         partition: *p,
                     }));
                     allowed.push((name, topic.partition_indexes.len()));
+                    named.push(topic);
                 }
                 Err(code) => denied.push(topic_error_response(topic, code)),
             }
@@ -156,6 +158,16 @@ async fn fetch_group_offsets<'r>(
                 group_id: asked.group_id,
                 topics: answers,
                 ..OffsetFetchResponseGroup::default()
+            }
+        }
+        // Kafka gives this error only briefly. A library that reads only the partitions' errors
+        // would find no offset, and skip records.
+        Err(error @ GroupError::Restoring) => {
+            let code = error.code();
+            let waiting = named.into_iter().map(|it| topic_error_response(it, code));
+            OffsetFetchResponseGroup {
+                topics: waiting.chain(denied).collect(),
+                ..refused(asked.group_id, code)
             }
         }
         Err(error) => refused(asked.group_id, error.code()),

@@ -29,6 +29,7 @@ use ottla_storage::{LogView, Offset};
 const CHUNKS_MAX: usize = 512;
 const CHUNK_REQUESTS_MAX: usize = 4096;
 const REMEMBERED_EVICTIONS_MAX: usize = 4096;
+const REMEMBERED_EMPTY_RUNS_MAX: usize = 4096;
 
 /// How long a cached chunk may be served after its file was verified. A chunk in use is verified
 /// again after half of this time.
@@ -115,6 +116,9 @@ pub struct Cache {
     /// gone. The cache does not read such a chunk ahead again, and uses these entries to adapt its
     /// eviction delay to slow readers.
     evicted: BTreeMap<Place, CachedChunk>,
+    /// Where the batches without records end that begin at a position. A reader that passes over
+    /// them needs the next chunk, for which the cache may have to evict theirs.
+    empty_runs: BTreeMap<Place, Offset>,
     /// How long chunks are protected from eviction to allow for slow readers, and when that
     /// duration was last set.
     eviction_delay: Option<(Duration, MonoMillis)>,
@@ -235,6 +239,17 @@ impl Cache {
             self.evicted.insert(place, entry);
         }
         stored
+    }
+
+    pub(super) fn end_of_empty_batches(&self, start: Place) -> Option<Offset> {
+        self.empty_runs.get(&start).copied()
+    }
+
+    pub(super) fn note_empty_batches(&mut self, start: Place, end: Offset) {
+        if self.empty_runs.len() >= REMEMBERED_EMPTY_RUNS_MAX {
+            self.empty_runs.clear();
+        }
+        self.empty_runs.insert(start, end);
     }
 
     pub(super) fn has_chunk_requests(&self) -> bool {

@@ -11,10 +11,12 @@ pub enum GroupError {
     /// This broker is not, or is no longer, the group's coordinator.
     #[error("this broker does not coordinate the group")]
     NotCoordinator,
-    /// The client must retry. The coordinator is still loading its log, or an `OffsetFetch` asks
-    /// about a topic that is being restored.
+    /// The client must retry, because the coordinator is still loading its log.
     #[error("the group is being loaded")]
     LoadInProgress,
+    /// An `OffsetFetch` asks about a topic that is being restored.
+    #[error("a topic of the group is being restored")]
+    Restoring,
     /// The coordinator cannot serve the request now, or does not know whether its write was
     /// committed. The client retries.
     #[error("the coordinator cannot write to __consumer_offsets, or the write timed out")]

@@ -3,9 +3,11 @@
 //! Each partition is read from a single immutable view, so its offsets and its records are
 //! consistent.
 
+mod stock;
 mod tiered;
 
 use ottla_metadata::{BrokerId, ImageVersion};
+use ottla_replica::Replica;
 use ottla_replica::request::FollowerFetch;
 use ottla_replica::view::{Followed, Led, View};
 use ottla_storage::index::AbortedTransaction;
@@ -18,6 +20,7 @@ use super::{AdmittedFetch, Fetch, Follower, PartitionToRead};
 use crate::ToErrorCode as _;
 use crate::fetch_session::{Offsets, PartitionAnswer, PartitionAsk, Sent};
 use crate::partitions::check_leader_epoch;
+use crate::remote::Remote;
 
 /// The result of reading one partition. As in the protocol, an offset of -1 means that there is no
 /// value.
@@ -45,6 +48,8 @@ pub struct PartitionRead {
     sent: Option<Sent>,
     /// Whether the read was postponed because it may need the disk. `range` is then `None`.
     pub(super) is_deferred: bool,
+    /// Set if the read has met only batches without records, and must go on at this offset.
+    pub(super) continues_at: Option<Offset>,
 }
 
 /// A view of a partition's log and offsets, on either the leader or a follower.
@@ -94,6 +99,19 @@ pub struct Reader {
     pub is_one_batch_due: bool,
 }
 
+impl Reader {
+    /// The offset below which the client may read.
+    fn upper_bound(self, view: &PartitionView<'_>) -> Offset {
+        if self.is_follower {
+            view.log.log_end()
+        } else if self.is_read_committed {
+            view.last_stable_offset
+        } else {
+            view.high_watermark
+        }
+    }
+}
+
 /// The results of reading each of a fetch's target partitions once.
 #[derive(Debug)]
 pub(super) struct FetchResults {
@@ -114,6 +132,10 @@ pub(super) struct FetchResults {
     pub(super) download_count_at_miss: Option<u64>,
     /// Whether disk access was detected during these reads.
     pub(super) has_needed_disk: bool,
+    /// Where the read of the next partition goes on, if it has passed over empty batches.
+    continues_at: Option<Offset>,
+    /// The part of `bytes` that was copied to leave out empty batches.
+    joined_bytes: u64,
 }
 
 impl FetchResults {
@@ -127,6 +149,8 @@ impl FetchResults {
             is_opening: false,
             download_count_at_miss: None,
             has_needed_disk: false,
+            continues_at: None,
+            joined_bytes: 0,
         }
     }
 
@@ -145,8 +169,12 @@ impl FetchResults {
         self.unread_partitions(admitted).is_empty()
     }
 
-    /// Adds the result of the next partition.
+    /// Adds the result of the next partition. If its read must go on, it stays the next partition.
     pub(super) fn add(&mut self, target: &PartitionToRead, found: PartitionRead) {
+        self.continues_at = found.continues_at;
+        if self.continues_at.is_some() {
+            return;
+        }
         if !target.is_unknown {
             self.awaited_count += 1;
             self.bytes += found.range.as_ref().map_or(0, FileRange::len);
@@ -233,6 +261,7 @@ impl PartitionRead {
             is_at_end: false,
             sent: None,
             is_deferred: false,
+            continues_at: None,
         }
     }
 }
@@ -242,8 +271,31 @@ impl PartitionRead {
 pub(super) type LogReadFn =
     fn(&LogView, Offset, ReadLimits) -> Result<Option<FileRange>, ReadError>;
 
-/// The error code for a partition whose log is not open yet. Clients retry after this code without
-/// assuming that the leader has changed.
+/// Where the records of one partition come from.
+struct Source<'a> {
+    remote: Option<&'a Remote>,
+    replica: &'a Replica,
+    view: PartitionView<'a>,
+    read_log: LogReadFn,
+}
+
+impl Source<'_> {
+    /// Reads the batches as they are stored, from the disk or the object store.
+    fn read(
+        &self,
+        ask: &PartitionAsk,
+        reader: Reader,
+        results: &mut FetchResults,
+    ) -> Result<PartitionRead, ErrorCode> {
+        match self.remote {
+            Some(remote) => tiered::read(remote, self, ask, reader, results),
+            None => read_from_view(&self.view, ask, reader, self.read_log),
+        }
+    }
+}
+
+/// The error code for a partition whose log is not open yet. Followers and ottla's own client retry
+/// after it. Kafka never gives this code to a consumer, and some libraries fail at it.
 const LOG_OPENING_ERROR: ErrorCode = ErrorCode::OffsetNotAvailable;
 
 fn has_log_opening_error(read: &PartitionRead) -> bool {
@@ -270,9 +322,16 @@ pub(super) fn read_partition(
     };
     let ask = target.ask.advanced_past_sent_records();
     let mut read_tiers = |view: PartitionView<'_>| {
-        let read = match &admitted.remote {
-            Some(remote) => tiered::read(remote, replica, &view, &ask, reader, read_log, results),
-            None => read_from_view(&view, &ask, reader, read_log),
+        let source = Source {
+            remote: admitted.remote.as_deref(),
+            replica,
+            view,
+            read_log,
+        };
+        let read = if fetch.is_stock_consumer {
+            stock::read(&source, &ask, reader, results)
+        } else {
+            source.read(&ask, reader, results)
         };
         read.unwrap_or_else(PartitionRead::error)
     };
@@ -284,9 +343,12 @@ pub(super) fn read_partition(
             // is `common_start`, the highest log start among the in-sync followers.
             let start = led.state.common_start.get();
             let is_there = (start..=read.high_watermark).contains(&target.ask.fetch_offset);
-            if target.nearby.is_some() && is_there && !read.error_code.is_error() {
+            // A follower that has the leader's hole too would send the consumer back at once.
+            let is_readable = || !read.error_code.is_error() && led.log.holes().next().is_none();
+            if target.nearby.is_some() && is_there && is_readable() {
                 read.nearby = target.nearby;
                 read.range = None;
+                read.continues_at = None;
             }
             // Do not throttle a read that reaches the log end. The follower may then join the ISR,
             // and throttling an ISR member would delay `acks=all` producers.
@@ -303,7 +365,11 @@ pub(super) fn read_partition(
         View::Closed => {
             replica.ask_open();
             results.is_opening = true;
-            PartitionRead::error(LOG_OPENING_ERROR)
+            if fetch.is_stock_consumer {
+                PartitionRead::without_records(Offsets::NONE)
+            } else {
+                PartitionRead::error(LOG_OPENING_ERROR)
+            }
         }
     }
 }
@@ -347,13 +413,7 @@ fn read_from_view(
         bytes_max: u64::try_from(ask.max_bytes)
             .unwrap_or(0)
             .min(reader.bytes_left),
-        upper_bound: if reader.is_follower {
-            log.log_end()
-        } else if reader.is_read_committed {
-            view.last_stable_offset
-        } else {
-            view.high_watermark
-        },
+        upper_bound: reader.upper_bound(view),
         is_one_batch_due: reader.is_one_batch_due,
     };
     read.is_at_end = offset >= limits.upper_bound;
@@ -378,21 +438,21 @@ fn read_from_view(
     if reader.is_follower && matches!(found, Err(ReadError::Lost { .. })) {
         return Ok(read);
     }
-    let range = found.map_err(|error| {
-        let code = error.code();
-        // Log only unexpected errors. If the log is suspected of corruption, the storage layer logs
-        // that itself.
-        if !matches!(error, ReadError::OutOfRange { .. } | ReadError::Lost { .. })
-            && !log.is_suspect()
-        {
-            let error = &error as &dyn std::error::Error;
-            tracing::error!(offset = offset.get(), error, "could not read a log");
-        }
-        code
-    })?;
+    let range = found.map_err(|error| report_read_error(log, offset, &error))?;
     read.is_deferred = range.is_none();
     read.range = range;
     Ok(read)
+}
+
+/// Logs an unexpected error, and returns the code for the response. If the log is suspected of
+/// corruption, the storage layer logs that itself.
+fn report_read_error(log: &LogView, offset: Offset, error: &ReadError) -> ErrorCode {
+    let is_expected = matches!(error, ReadError::OutOfRange { .. } | ReadError::Lost { .. });
+    if !is_expected && !log.is_suspect() {
+        let error = error as &dyn std::error::Error;
+        tracing::error!(offset = offset.get(), error, "could not read a log");
+    }
+    error.code()
 }
 
 /// Reports a follower's fetch offsets to this broker's leader replicas, before the fetch reads

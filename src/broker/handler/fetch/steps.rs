@@ -21,7 +21,7 @@ const PARTITIONS_BETWEEN_YIELDS_MAX: usize = 2048;
 /// has missed the page cache. Each check costs a system call.
 const PAGE_CACHE_MISS_CHECK_INTERVAL: Duration = Duration::from_micros(500);
 /// How long a fetch may occupy a thread of the pool for disk reads. After this time, the fetch
-/// finishes its current partition and lets other fetches run.
+/// finishes its current read and lets other fetches run.
 const DISK_READ_TURN_DURATION: Duration = Duration::from_millis(20);
 /// After waiting this long for the disk, a fetch that has found some records returns them, and
 /// leaves the remaining partitions to the next fetch. Otherwise a client that reads thousands of
@@ -103,6 +103,11 @@ pub(super) fn read_on_connection_thread(
             progress = ReadStepOutcome::NeedsDisk;
             break;
         }
+        if found.continues_at.is_some() {
+            results.add(target, found);
+            progress = ReadStepOutcome::NeedsDisk;
+            break;
+        }
         let was_looked_up = found.range.as_ref().is_some_and(|it| !it.is_at_tail());
         results.add(target, found);
         is_unchecked |= was_looked_up;
@@ -169,7 +174,7 @@ fn read_for_one_turn(
 ) -> FetchResults {
     let before = DiskReadSnapshot::now();
     let end = clock::uptime() + DISK_READ_TURN_DURATION;
-    for target in results.unread_partitions(admitted) {
+    while let Some(target) = results.unread_partitions(admitted).first() {
         let found = read_partition(target, admitted, &mut results, read_log);
         results.add(target, found);
         if clock::uptime() >= end {

@@ -165,7 +165,7 @@ pub(super) fn defer_fetch_during_restore(
         // Only a client that asks for stable offsets understands the per-partition error
         // `UNSTABLE_OFFSET_COMMIT`.
         if !require_stable {
-            return Err(GroupError::LoadInProgress);
+            return Err(GroupError::Restoring);
         }
         offset.is_unstable = true;
     }

@@ -4,25 +4,25 @@
 //! of the local log. If the records have not been downloaded yet, the partition returns no records
 //! and no error, so the other partitions of the fetch do not wait for the store.
 
-use ottla_replica::Replica;
 use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::error_code::ErrorCode;
 
 use super::{
-    FetchResults, LogReadFn, PartitionAsk, PartitionRead, PartitionView, Reader,
-    check_leader_epoch, read_from_view,
+    FetchResults, PartitionAsk, PartitionRead, PartitionView, Reader, Source, check_leader_epoch,
+    read_from_view,
 };
 use crate::remote::Remote;
 
 pub(super) fn read(
     remote: &Remote,
-    replica: &Replica,
-    view: &PartitionView<'_>,
+    source: &Source<'_>,
     ask: &PartitionAsk,
     reader: Reader,
-    read_log: LogReadFn,
     results: &mut FetchResults,
 ) -> Result<PartitionRead, ErrorCode> {
+    let replica = source.replica;
+    let view = &source.view;
+    let read_log = source.read_log;
     check_leader_epoch(view.leader_epoch, ask.current_leader_epoch)?;
     let offset = Offset::from_wire(ask.fetch_offset).ok_or(ErrorCode::OffsetOutOfRange)?;
     let is_local = offset >= view.log.log_start();

@@ -407,7 +407,8 @@ fn a_closed_log_does_not_delay_the_other_partitions() {
             panic!("{response:?}");
         };
         assert_eq!(PartitionSummary::of(full).bytes, batch.len());
-        assert_eq!(closed.error_code, ErrorCode::OffsetNotAvailable);
+        assert_eq!(closed.error_code, ErrorCode::None);
+        assert_eq!(closed.high_watermark, -1);
     });
 }
 
