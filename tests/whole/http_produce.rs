@@ -303,6 +303,27 @@ fn a_topic_whose_creation_is_delayed_is_not_called_missing() {
     assert_refused(&post(&lab, "/topics/second", "", "v"), 50302, "not ready");
 }
 
+/// The answers were 404 and 422, after which senders drop their records.
+#[test]
+fn a_pause_refuses_a_new_topic_and_a_new_schema_only_for_now() {
+    let lab = Lab::start();
+    lab.run("topic create t", "");
+    let with_schema = |schema: &str| {
+        let body = json!({"value_schema": schema, "records": [{"value": 1}]});
+        rest(&lab, "t", "avro", &body)
+    };
+    // The registry has no topic in the first round.
+    for (topic, schema) in [("first", r#""int""#), ("second", r#""long""#)] {
+        let path = format!("/topics/{topic}");
+        lab.run("cluster read-only", "");
+        assert_refused(&post(&lab, &path, "", "v"), 50302, "read-only");
+        assert_refused(&with_schema(schema), 50302, "read-only");
+        lab.run("cluster writable --yes", "");
+        until_answer(|| post(&lab, &path, "", "v"), |it| it.0 == 200);
+        until_answer(|| with_schema(schema), |it| it.0 == 200);
+    }
+}
+
 /// The schema of a refused request stayed in the registry, where it made the corrected one
 /// incompatible.
 #[test]

@@ -51,6 +51,7 @@ use crate::clock;
 use crate::config::http_produce::Mode;
 use crate::console::Console;
 use crate::metadata::acl::Operation;
+use crate::metadata::mirror::ReadOnly;
 use crate::metadata::schemas::TOPIC as REGISTRY_TOPIC;
 use crate::metadata::{PartitionIndex, TopicImage, is_internal};
 use crate::monitor::Monitor;
@@ -216,10 +217,15 @@ impl ProduceRoutes {
             client: &ottla_client::Client::relayed(relay.clone(), ANSWER_WITHIN),
             topic: &prepared.topic,
         };
-        let outcomes = delivery.run(prepared.batches).await;
+        let (outcomes, has_met_pause) = delivery.run(prepared.batches).await;
         Ok(match (&admitted.target.body, outcomes.as_slice()) {
             (Body::Plain { .. }, [outcome]) => Answer::plain(&admitted.target.topic, outcome),
-            _ => Answer::rest(&outcomes, prepared.key_schema, prepared.value_schema),
+            _ => Answer::rest(
+                &outcomes,
+                prepared.key_schema,
+                prepared.value_schema,
+                has_met_pause,
+            ),
         })
     }
 
@@ -492,11 +498,13 @@ async fn find_topic(
     // applied the creation.
     let may_appear =
         broker.config.broker.auto_create_topics && !is_internal(name) && name != REGISTRY_TOPIC;
+    let is_paused = || broker.metadata.load().read_only() == Some(ReadOnly::Ordered);
     loop {
         let wanted = Topics::Named {
             names: std::slice::from_ref(name),
             may_create: true,
         };
+        let was_paused = is_paused();
         let metadata = client.clone().metadata(wanted).await;
         if let Some(topic) = find() {
             return Ok(topic);
@@ -504,6 +512,9 @@ async fn find_topic(
         if let Err(ClientError::Topic { code, .. }) =
             metadata.and_then(|it| it.existing(name).map(drop))
         {
+            if code == ErrorCode::PolicyViolation && (was_paused || is_paused()) {
+                return Err(verdict::paused());
+            }
             let stays_unknown = code == ErrorCode::UnknownTopicOrPartition && !may_appear;
             if stays_unknown || !code.is_retriable() {
                 return Err(Code::UnknownTopic.because(format!(

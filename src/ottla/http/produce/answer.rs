@@ -14,6 +14,9 @@ const RETRIABLE: u16 = 50003;
 /// The reasons in one answer. Beyond this, a record that has failed gets only its code.
 const REASONS_BYTES_MAX: usize = 64 << 10;
 
+const CUT: &str = "Only some records were written, because the cluster was made read-only \
+    meanwhile. Sending all of them again writes those twice.";
+
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Answer {
     pub(super) status: u16,
@@ -40,11 +43,13 @@ impl Answer {
     }
 
     /// The answer of Confluent's REST Proxy. That has the status 200 even if no record was written,
-    /// which this one never has.
+    /// which this one never has. Nor has a batch that a pause has cut, because many senders read only
+    /// the status, and a planned switch must not lose their records.
     pub(super) fn rest(
         outcomes: &[Outcome],
         key_schema: Option<i32>,
         value_schema: Option<i32>,
+        has_met_pause: bool,
     ) -> Self {
         let mut room = REASONS_BYTES_MAX;
         let mut members = r#""offsets":["#.to_owned();
@@ -66,6 +71,9 @@ impl Answer {
         match unknown.or_else(|| refusals().next()) {
             Some(refusal) if outcomes.iter().all(Result::is_err) => {
                 Self::failed(refusal, &format!(",{members}"))
+            }
+            Some(_) if has_met_pause && refusals().any(|it| it.code == Code::Unavailable) => {
+                Self::failed(&Code::Unknown.because(CUT), &format!(",{members}"))
             }
             _ => Self::succeeded(&members),
         }
@@ -153,7 +161,12 @@ mod tests {
 
     #[test]
     fn a_batch_gets_the_answer_of_the_rest_proxy() {
-        let answer = Answer::rest(&[None, Some(Code::TooLarge)].map(outcome), None, Some(3));
+        let answer = Answer::rest(
+            &[None, Some(Code::TooLarge)].map(outcome),
+            None,
+            Some(3),
+            false,
+        );
         let offsets = json!([
             {"partition": 0, "offset": 41, "error_code": null, "error": null},
             {"partition": null, "offset": null, "error_code": 50002, "error": "a \"reason\""},
@@ -164,13 +177,28 @@ mod tests {
         );
     }
 
+    #[test]
+    fn a_batch_that_a_pause_has_cut_gets_no_success() {
+        for (codes, has_met_pause, status) in [
+            ([None, Some(Code::Unavailable)], true, 504),
+            ([None, Some(Code::Unavailable)], false, 200),
+            ([None, Some(Code::TooLarge)], true, 200),
+            ([None, None], true, 200),
+            ([Some(Code::Unavailable); 2], true, 503),
+        ] {
+            let answer = Answer::rest(&codes.map(outcome), None, None, has_met_pause);
+            assert_eq!(answer.status, status, "{codes:?} {has_met_pause}");
+            assert!(body(&answer)["offsets"].is_array());
+        }
+    }
+
     /// A body of 30 KB could get an answer of many megabytes, which no limit of the listener
     /// counts.
     #[test]
     fn a_long_reason_is_not_repeated_for_every_record() {
         let reason = "x".repeat(1000);
         let outcomes = vec![Err(Rc::new(Code::Invalid.because(&*reason))); 10_000];
-        let answer = Answer::rest(&outcomes, None, None);
+        let answer = Answer::rest(&outcomes, None, None, false);
         assert!(answer.body.len() < 1 << 20, "{}", answer.body.len());
         let offsets = &body(&answer)["offsets"];
         assert_eq!(offsets[0]["error"], reason);
@@ -206,7 +234,7 @@ mod tests {
                 json!([40301, 50002]),
             ),
         ] {
-            let answer = Answer::rest(&codes.map(outcome), None, None);
+            let answer = Answer::rest(&codes.map(outcome), None, None, false);
             assert_eq!(answer.status, status, "{codes:?}");
             assert_eq!(answer.retry_after.is_some(), invites_retry, "{codes:?}");
             let offsets = &body(&answer)["offsets"];

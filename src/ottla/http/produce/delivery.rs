@@ -11,7 +11,7 @@ use ottla_storage::Offset;
 
 use super::batches::Batch;
 use super::progress::{Outcome, Progress};
-use super::refusal::Refusal;
+use super::refusal::{Code, Refusal};
 use super::verdict::{Attempt, QUOTA_PATIENCE, Verdict, check_quota_wait};
 use crate::broker::Broker;
 use crate::clock;
@@ -36,11 +36,13 @@ pub(super) struct Delivery<'a> {
 }
 
 impl Delivery<'_> {
-    /// Returns the outcome of each record, in the order of the request.
-    pub(super) async fn run(&self, batches: Vec<Batch>) -> Vec<Outcome> {
+    /// Returns the outcome of each record, in the order of the request, and whether the request has
+    /// met a pause.
+    pub(super) async fn run(&self, batches: Vec<Batch>) -> (Vec<Outcome>, bool) {
         let mut progress = Progress::new(batches);
+        let mut has_met_pause = false;
         if let Err(refusal) = self.await_quota(&progress).await {
-            return progress.refuse_rest(&refusal.into());
+            return (progress.refuse_rest(&refusal.into()), has_met_pause);
         }
         let began = clock::mono();
         let mut last_write = began;
@@ -49,10 +51,16 @@ impl Delivery<'_> {
             let now = clock::mono();
             let mut must_pause = false;
             for (partition, attempt) in attempts {
+                has_met_pause |= attempt.has_met_pause();
                 match attempt.judge(now.since(last_write)) {
                     Verdict::Written(offset) => {
                         progress.settle(partition, Ok(offset));
                         last_write = now;
+                    }
+                    // The switch has finished meanwhile, and this cluster is the standby.
+                    Verdict::Failed(refusal) if has_met_pause && refusal.code == Code::Denied => {
+                        let message = refusal.message;
+                        progress.settle(partition, Err(Code::Unavailable.because(message)));
                     }
                     Verdict::Failed(refusal) => progress.settle(partition, Err(refusal)),
                     Verdict::Again => must_pause = true,
@@ -62,7 +70,7 @@ impl Delivery<'_> {
                 tokio::time::sleep(RETRY_BACKOFF).await;
             }
         }
-        progress.finish()
+        (progress.finish(), has_met_pause)
     }
 
     /// The quotas are checked only before the first write, so that they never leave a request half

@@ -15,6 +15,7 @@ use ottla_storage::time::MonoMillis;
 
 use super::refusal::{Code, Refusal};
 use super::thread_pool::ThreadPool;
+use super::verdict::is_about_pause;
 use crate::clock;
 
 /// A deletion or a change of the subject's ACLs takes effect after this time.
@@ -136,6 +137,7 @@ fn refusal(subject: &str, failure: SchemaFailure) -> Refusal {
     let (code, reason) = match failure {
         SchemaFailure::Denied(reason) => (Code::Denied, reason),
         SchemaFailure::Unavailable(reason) => (Code::Unavailable, reason),
+        SchemaFailure::Unusable(reason) if is_about_pause(&reason) => (Code::Unavailable, reason),
         SchemaFailure::Unusable(reason) => (Code::InvalidSchema, reason),
     };
     code.because(format!("Cannot use the schema for {subject}: {reason}"))

@@ -41,9 +41,15 @@ pub(super) enum Verdict {
 }
 
 impl Attempt {
+    /// Whether the cluster was made read-only, which a switch can still undo.
+    pub(super) fn has_met_pause(&self) -> bool {
+        matches!(self, Self::Answered { message: Some(message), .. } if is_about_pause(message))
+    }
+
     /// `elapsed` is the time for which the request has written nothing.
     pub(super) fn judge(self, elapsed: Duration) -> Verdict {
         use ErrorCode as E;
+        let is_paused = self.has_met_pause();
         let (code, message) = match self {
             Self::NotSent(reason) => return not_written(&reason, elapsed),
             Self::Unanswered(reason) => return unknown(&reason),
@@ -57,7 +63,6 @@ impl Attempt {
         // A leader that is replaced also answers NOT_LEADER_OR_FOLLOWER for the batches that it has
         // appended.
         let may_be_appended = message.is_some();
-        let is_paused = message == Some(ReadOnly::Ordered.to_string());
         let reason = match message {
             Some(message) => format!("{message} ({})", code.name()),
             None => Said(code).to_string(),
@@ -73,7 +78,6 @@ impl Attempt {
             }
             // Only a leader of release 0.1.4 checks the quota for each batch.
             E::NotEnoughReplicas | E::ThrottlingQuotaExceeded => not_written(&reason, elapsed),
-            // A switch can still be undone.
             E::PolicyViolation if is_paused => not_written(&reason, elapsed),
             E::TopicAuthorizationFailed | E::PolicyViolation => refused(Code::Denied),
             E::InvalidTopicException => Verdict::Failed(
@@ -84,6 +88,17 @@ impl Attempt {
             _ => unknown(&reason),
         }
     }
+}
+
+/// Whether a broker or the registry gives a pause as its reason.
+pub(super) fn is_about_pause(message: &str) -> bool {
+    message.contains(&ReadOnly::Ordered.to_string())
+}
+
+/// The refusal of a request that has met a pause, and that the standby may take instead.
+pub(super) fn paused() -> Refusal {
+    let reason = ReadOnly::Ordered;
+    Code::Unavailable.because(format!("Nothing was written. {reason}"))
 }
 
 fn not_written(reason: &str, elapsed: Duration) -> Verdict {
