@@ -279,6 +279,7 @@ fn configure_socket(
 ) -> io::Result<tokio::net::TcpStream> {
     socket.set_nonblocking(true)?;
     socket.set_nodelay(true)?;
+    ottla_platform::socket::keep_alive(socket.as_fd())?;
     if let Some(silence_max) = silence_max {
         let socket = SockRef::from(&socket);
         // Start the keepalive probes after half of `silence_max`, to leave time for repeating a
@@ -301,13 +302,13 @@ mod tests {
     /// Regression: when another broker's machine lost power, the connections from that broker
     /// stayed open for ever.
     #[tokio::test]
-    async fn configuring_a_silent_peer_timeout_enables_keepalive_and_the_tcp_user_timeout() {
+    async fn every_socket_has_keepalive_and_a_limit_on_silence_sets_the_tcp_user_timeout() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         for silence_max in [None, Some(Duration::from_secs(10))] {
             let _client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             let taken = configure_socket(listener.accept().unwrap().0, silence_max).unwrap();
             let socket = SockRef::from(&taken);
-            assert_eq!(socket.keepalive().unwrap(), silence_max.is_some());
+            assert!(socket.keepalive().unwrap());
             #[cfg(target_os = "linux")]
             assert_eq!(socket.tcp_user_timeout().unwrap(), silence_max);
         }

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use ottla_platform::sync::Mutex;
@@ -44,6 +45,7 @@ pub async fn connect((host, port): (&str, u16)) -> io::Result<TcpStream> {
     if is_connected_to_itself(&stream)? {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
+    ottla_platform::socket::keep_alive(stream.as_fd())?;
     Ok(stream)
 }
 
@@ -145,5 +147,13 @@ mod tests {
         let port = peer.local_addr().unwrap().port();
         let stream = connect(("127.0.0.1", port)).await.unwrap();
         assert!(!is_connected_to_itself(&stream).unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_connection_has_keepalive() {
+        let peer = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = peer.local_addr().unwrap().port();
+        let stream = connect(("127.0.0.1", port)).await.unwrap();
+        assert!(socket2::SockRef::from(&stream).keepalive().unwrap());
     }
 }

@@ -82,8 +82,8 @@ pub struct Guard {
     /// The size of a separate memory budget for small frames (at most 64 KiB), so that large frames
     /// cannot block the small ones. With `None`, all frames share one budget.
     pub small_in_flight_bytes: Option<usize>,
-    /// How long the peer may leave keepalive probes and sent data unacknowledged. With `None`, TCP
-    /// keepalive is not enabled, and the system's default timeout applies to sent data.
+    /// How long the peer may leave keepalive probes and sent data unacknowledged. With `None`, the
+    /// system's times apply to both.
     pub silence_max: Option<Duration>,
 }
 

@@ -27,6 +27,12 @@ pub fn send(socket: BorrowedFd<'_>, buffers: &[IoSlice<'_>], more: bool) -> io::
     Ok(with(SendFlags::empty())?)
 }
 
+/// Lets the system probe a silent connection, at the times that its settings give. The probes keep
+/// a balancer or a firewall from forgetting the connection.
+pub fn keep_alive(socket: BorrowedFd<'_>) -> io::Result<()> {
+    Ok(rustix::net::sockopt::set_socket_keepalive(socket, true)?)
+}
+
 /// Sends up to `count` bytes of a file and returns their number, which is 0 at the end of the file.
 pub fn send_file(
     socket: BorrowedFd<'_>,

@@ -2,6 +2,7 @@
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -41,6 +42,7 @@ pub(super) async fn serve(socket: TcpStream, peer: SocketAddr, seat: Seat, route
     };
     // Otherwise the last part of an answer may wait for the client's delayed acknowledgement.
     let _ = socket.set_nodelay(true);
+    let _ = ottla_platform::socket::keep_alive(socket.as_fd());
     let mut stream = None;
     let serving = async {
         let Some((opened, trust)) = open(socket, &mut client, &seat, &routes.guard).await else {
