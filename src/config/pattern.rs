@@ -1,12 +1,14 @@
 //! Regular expressions from clients. They match topics in a subscription, transactional ids in a
 //! listing, and clients in a metrics subscription. Pure.
 //!
-//! - A pattern matches whole names. The syntax is RE2's, as far as the `regex` crate supports it.
-//!   There is no look-around and there are no back-references, so matching takes linear time.
+//! - A pattern matches whole names. The syntax is RE2's, or that of the `regex` crate. There is no
+//!   look-around and there are no back-references, so matching takes linear time.
 //! - `\w`, `\d` and similar classes match only ASCII, as in RE2. Topic names are ASCII too, so no
 //!   topic is missed.
 //! - A hostile pattern costs bounded memory. A pattern is refused if its text or its compiled form
 //!   exceeds a limit.
+
+mod re2;
 
 use std::borrow::Cow;
 
@@ -15,9 +17,11 @@ use regex::bytes::{Regex, RegexBuilder};
 /// The length limit of a pattern's text. The text needs its own limit, because it is parsed before
 /// its compiled size is known.
 const TEXT_BYTES_MAX: usize = 1 << 15;
-/// The size limit of a compiled pattern. It is enough for a list of a hundred names, or for several
-/// times `[\w.-]{1,249}`.
+/// The size limit of a short pattern's compiled form. It is enough for several times
+/// `[\w.-]{1,249}`.
 const COMPILED_BYTES_MAX: usize = 1 << 18;
+/// Each byte of the text raises that limit, so that any list of names fits.
+const COMPILED_BYTES_PER_TEXT_BYTE: usize = 128;
 /// The size limit of the matcher's cache of states.
 const CACHE_BYTES_MAX: usize = 1 << 20;
 /// How deep groups may nest.
@@ -39,11 +43,19 @@ impl Pattern {
             let reason = format!("it is longer than {TEXT_BYTES_MAX} bytes");
             return Err(InvalidPattern(reason));
         }
+        let size_max = COMPILED_BYTES_MAX + text.len() * COMPILED_BYTES_PER_TEXT_BYTE;
         let text = without_quotes(text);
-        // Compile the text alone first. A pattern with unbalanced parentheses, such as `a)|(b`,
-        // would become valid inside the wrapping group.
-        compile(&text)?;
-        compile(&format!(r"\A(?:{text})\z")).map(Self)
+        // The translation comes second, because it would change the meaning of a few patterns that
+        // the `regex` crate accepts, and that mirrors have stored.
+        let compiled = compile_whole(&text, size_max).or_else(|error| match error {
+            regex::Error::Syntax(_) => {
+                compile_whole(&re2::translate(&text), size_max).map_err(|_| error)
+            }
+            _ => Err(error),
+        });
+        compiled
+            .map(Self)
+            .map_err(|error| InvalidPattern(error.to_string()))
     }
 
     /// Whether it matches the whole name.
@@ -52,21 +64,27 @@ impl Pattern {
     }
 }
 
-fn compile(text: &str) -> Result<Regex, InvalidPattern> {
+fn compile_whole(text: &str, size_max: usize) -> Result<Regex, regex::Error> {
+    // Compile the text alone first. A pattern with unbalanced parentheses, such as `a)|(b`, would
+    // become valid inside the wrapping group.
+    compile(text, size_max)?;
+    compile(&format!(r"\A(?:{text})\z"), size_max)
+}
+
+fn compile(text: &str, size_max: usize) -> Result<Regex, regex::Error> {
     let build = |is_unicode| {
         RegexBuilder::new(text)
             .unicode(is_unicode)
-            .size_limit(COMPILED_BYTES_MAX)
+            .size_limit(size_max)
             .dfa_size_limit(CACHE_BYTES_MAX)
             .nest_limit(NEST_MAX)
             .build()
     };
-    let built = build(false).or_else(|error| match error {
+    build(false).or_else(|error| match error {
         // Retry with Unicode, because RE2 also has non-ASCII classes such as `\pL`.
         regex::Error::Syntax(_) => build(true).map_err(|_| error),
         _ => Err(error),
-    });
-    built.map_err(|error| InvalidPattern(error.to_string()))
+    })
 }
 
 /// Replaces each `\Q...\E` section with its escaped text, because the `regex` crate does not
@@ -146,10 +164,37 @@ mod tests {
 
     #[test]
     fn a_list_of_names_is_a_pattern() {
-        let names: Vec<String> = (0..100)
-            .map(|n| format!("orders.region-{n}.payments.events.v1"))
-            .collect();
-        assert!(matches(&names.join("|"), &names[99]));
+        for (count, dot) in [(400, "."), (400, r"\."), (800, ".")] {
+            let name = |n| format!("orders.region-{n}.payments.events.v1");
+            let names: Vec<String> = (0..count).map(|n| name(n).replace('.', dot)).collect();
+            assert!(matches(&names.join("|"), &name(count - 1)));
+        }
+    }
+
+    #[test]
+    fn what_only_re2_accepts_has_its_meaning_there() {
+        for (pattern, wanted, other) in [
+            (r"shop\.[\w-.]+", "shop.eu-1.a", "shop.a/b"),
+            (r"[\d-_]+", "1-_", "1A"),
+            (r"[^[]+", "orders", "a[b"),
+            (r"[[:alpha:]\d-.]+", "a1-.", "a:"),
+            (r"[]\w-.]+", "]a-", "a["),
+            (r"[\w-a-c]", "-", "."),
+            (r"${env}|a{2}", "aa", "a"),
+            (r"a{,3}", "a{,3}", "aaa"),
+            (r"a{b{1,}", "a{bb", "a{"),
+            (r"{\x{41}\p{Lu}\p{^Lu}", "{ABc", "{ABC"),
+            (r"\101\0556", "A-6", "A"),
+            (r"(?P<1st>a)[\<&&]", "a&", "a1"),
+        ] {
+            assert!(matches(pattern, wanted), "{pattern}");
+            assert!(!matches(pattern, other), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn an_intersection_of_classes_keeps_its_meaning() {
+        assert!(matches("[a-z&&[^b]]", "a") && !matches("[a-z&&[^b]]", "b"));
     }
 
     #[test]
