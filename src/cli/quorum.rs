@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use ottla_client::{Answer, Client, ClientError};
+use ottla_client::{Answer, Client, ClientError, Cluster};
 use ottla_raft::majority;
 use ottla_raft::members::is_vote_due;
 use ottla_wire::error_code::ErrorCode;
@@ -139,6 +139,8 @@ pub(super) async fn query(client: &mut Client) -> Result<Quorum> {
             quorum.add_roles(nodes);
         }
         Err(ClientError::NoCommonVersion { .. }) => {}
+        // A proxy that knows only Kafka's requests hangs up at this one.
+        Err(ClientError::Closed { .. }) => quorum.infer_controllers(&client.cluster().await?),
         Err(error) => return Err(error.into()),
     }
     Ok(quorum)
@@ -233,6 +235,16 @@ impl Quorum {
             });
         }
         self.awaited_voters = Some(described.awaited_voters);
+    }
+
+    /// Takes each voter that is not registered as a broker for a separate controller.
+    fn infer_controllers(&mut self, cluster: &Cluster) {
+        for member in &mut self.members {
+            let is_broker = cluster.brokers.iter().any(|it| it.id == member.id);
+            if member.role != OBSERVER && !is_broker {
+                member.process_roles = Some(vec![CONTROLLER]);
+            }
+        }
     }
 
     /// The lag of the slowest voter, among those whose lag the leader knows.

@@ -1,7 +1,11 @@
 //! The command line, `/readyz` and the metrics agree about a cluster that is in trouble.
 
+use std::net::{SocketAddr, TcpListener};
+use std::thread;
+
 use rustix::process::Signal;
 
+use crate::lab::client::Client;
 use crate::lab::http::{http_address, shows};
 use crate::lab::problems::Health as _;
 use crate::lab::run::{run_against, signal};
@@ -84,4 +88,35 @@ fn a_refused_login_is_blamed_only_when_the_wait_is_over() {
         "{}",
         done.stdout()
     );
+}
+
+/// Passes requests on to `node`, and hangs up at one that Kafka does not have.
+fn kafka_proxy(node: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    thread::spawn(move || {
+        for socket in listener.incoming().flatten() {
+            thread::spawn(move || {
+                let mut inner = Client::connect(node);
+                let mut outer = Client::over(socket);
+                while let Some(request) = outer.receive()
+                    && i16::from_be_bytes([request[0], request[1]]) < 20_000
+                {
+                    inner.send_frame(&request);
+                    outer.send_frame(&inner.receive().unwrap());
+                }
+            });
+        }
+    });
+    address
+}
+
+/// The command said that the quorum had no leader, and mentioned `quorum recover`.
+#[test]
+fn health_works_through_a_proxy_that_knows_only_the_requests_of_kafka() {
+    let lab = Lab::start();
+    lab.run("cluster health --wait", "");
+    let proxy = kafka_proxy(lab.address(1)).to_string();
+    let said = run_against(&proxy, "cluster health", "").succeeded();
+    assert!(said.starts_with("healthy"), "{said}");
 }

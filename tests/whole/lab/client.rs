@@ -34,8 +34,12 @@ impl Client {
         let socket = TcpStream::connect(address).unwrap();
         socket.set_read_timeout(Some(PATIENCE)).unwrap();
         socket.set_nodelay(true).unwrap();
+        Self::over(wrap(socket))
+    }
+
+    pub(crate) fn over(socket: impl Transport + 'static) -> Self {
         Self {
-            socket: Box::new(wrap(socket)),
+            socket: Box::new(socket),
             correlation_id: 0,
             id: "test",
         }
