@@ -51,7 +51,10 @@ pub enum KeptTopicError {
     )]
     NotKept,
     /// The name for the restored topic is not usable, for example because it is invalid or taken.
-    #[error("{0} Restore the topic under another name with --as.")]
+    #[error(
+        "{0} Restore the topic under another name with --as. If a client has created a topic of this name, \
+         stop the topic's producers and consumers, because both can create it again."
+    )]
     Name(CreateTopicError),
     /// The name for the restored topic belongs to an internal topic.
     #[error("{0} is the name of an internal topic: choose another name")]

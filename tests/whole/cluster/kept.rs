@@ -69,7 +69,7 @@ fn topics_of_one_name_are_restored_and_purged_one_by_one() {
         .assert_failed(&["--id", id(0), id(1)]);
     let restore = format!("topic restore t --id {}", id(1));
     lab.try_run(&restore, "")
-        .assert_failed(&["already exists", "--as"]);
+        .assert_failed(&["already exists", "--as", "producers and consumers"]);
     lab.run(&format!("{restore} --as old"), "");
     assert_eq!(lab.read_all("old"), "first\n");
     assert_eq!(lab.read_all("t"), "third\n");
