@@ -46,7 +46,7 @@ def all_scripts() -> list[Path]:
     """The cases in the directory that CASES names, or none if that variable is not set."""
     if not (directory := optional.CASES.directory()):
         return []
-    found = [path for path in sorted(directory.iterdir()) if path.is_file() and re.fullmatch(r"[\w-]+", path.name)]
+    found = [path for path in sorted(directory.iterdir()) if path.is_file() and re.fullmatch(r"[\w-]+(\.\d[\w-]*)*", path.name)]
     check(found, f"CASES names {directory}, which holds no field case")
     return found
 
