@@ -11,7 +11,7 @@ from lab.clients import Client, Refused
 from lab.logs.judge import Judge
 from lab.logs.topic import Place, Topic, pairs
 from lab.members import ASSIGNORS, Member
-from lab.proof import PATIENCE
+from lab.proof import PATIENCE, check
 
 FETCHES = 'ottla_requests_total{api="FetchConsumer"}'
 #: With default settings, eight waiting readers together send about ten fetches a second. One that spins sends hundreds.
@@ -120,3 +120,4 @@ class Readers:
             for partition in topic.partitions:
                 topic.write(pairs(["afterwards"]), partition)
         self.catch_up()
+        check(not self.running or self.brokers.counter(FETCHES), f"the nodes do not count {FETCHES}")

@@ -51,7 +51,7 @@ def closed(stage: Stage) -> None:
     check(found == {f"{name}-0" for name in topics}, f"the open logs are {sorted(found)}")
     stage.read(topics)
     # Most libraries retry such an error in silence.
-    errors = brokers.counter('ottla_request_errors_total{api="FetchConsumer",error="OFFSET_NOT_AVAILABLE"}')
+    errors = brokers.counter('ottla_request_errors_total{api="Fetch",error="OFFSET_NOT_AVAILABLE"}')
     check(not errors, f"the node has answered {errors:.0f} reads with OFFSET_NOT_AVAILABLE")
 
 
