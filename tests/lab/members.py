@@ -70,6 +70,7 @@ class Member:
         """With `session=None` the member keeps its library's default timeouts, except in the Rust driver.
 
         With `committed=True` a stock driver uses `read_committed`, which is the default of librdkafka and KafkaJS anyway.
+        With `rack` it may read from a follower in that rack, except for kafka-go.
         """
         self.client.start(bootstrap, self.stderr)
         self.client.ask("join", **{"group": group, "topic": topic, "protocol": protocol, "assignor": assignor,

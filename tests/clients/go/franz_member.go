@@ -43,6 +43,9 @@ func joinFranz(bootstrap []string, r request) (member, error) {
 	if r.Protocol == "consumer" {
 		options = append(options, kgo.ServerSideBalancer())
 	}
+	if r.Rack != "" {
+		options = append(options, kgo.Rack(r.Rack))
+	}
 	if r.Committed {
 		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}

@@ -30,6 +30,7 @@ type request struct {
 	From       json.RawMessage   `json:"from"`
 	Until      int64             `json:"until"`
 	Committed  bool              `json:"committed"`
+	Rack       string            `json:"rack"`
 	File       string            `json:"file"`
 	Out        string            `json:"out"`
 	Codec      string            `json:"codec"`

@@ -35,6 +35,7 @@ func joinSarama(bootstrap []string, config *sarama.Config, r request) (member, e
 		config.Consumer.Group.Heartbeat.Interval = 500 * time.Millisecond
 		config.Metadata.RefreshFrequency = time.Second
 	}
+	config.RackID = r.Rack
 	if r.Committed {
 		config.Consumer.IsolationLevel = sarama.ReadCommitted
 	}

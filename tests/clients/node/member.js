@@ -18,7 +18,8 @@ class Member {
       maxWaitTimeInMs: 50, rebalanceTimeout: 60_000, retry: { initialRetryTime: 100, retries: 5 },
     };
     // kafkajs tells the generation only with heartbeats and commits, so no event here names it.
-    this.consumer = kafka.consumer({ groupId: request.group, ...(request.session === null ? {} : shortTimeouts) });
+    const timeouts = request.session === null ? {} : shortTimeouts;
+    this.consumer = kafka.consumer({ groupId: request.group, rackId: request.rack ?? '', ...timeouts });
     this.consumer.on('consumer.group_join', ({ payload }) => this.joined(payload));
     this.consumer.on('consumer.rebalancing', () => this.gone('revoked'));
     this.consumer.on('consumer.crash', ({ payload }) => this.say('error', { error: String(payload.error) }));

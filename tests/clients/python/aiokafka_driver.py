@@ -40,7 +40,7 @@ class Member(member.Member, ConsumerRebalanceListener):
     ASSIGNORS = {"range": RangePartitionAssignor, "roundrobin": RoundRobinPartitionAssignor}
 
     def __init__(self, bootstrap: str, group: str, topic: str, protocol: str, assignor: str, session: int | None, log: str,
-                 limit: int | None = None, committed: bool = False) -> None:
+                 limit: int | None = None, committed: bool = False, rack: str | None = None) -> None:
         self.topic = topic
         self.config = {
             "bootstrap_servers": bootstrap, "group_id": group, "enable_auto_commit": False, "auto_offset_reset": "earliest",
@@ -48,6 +48,8 @@ class Member(member.Member, ConsumerRebalanceListener):
         }
         if session is not None:
             self.config |= {"fetch_max_wait_ms": 50, "session_timeout_ms": session, "heartbeat_interval_ms": 500}
+        if rack:
+            self.config["client_rack"] = rack
         if committed:
             self.config["isolation_level"] = "read_committed"
         self.runner = asyncio.Runner()

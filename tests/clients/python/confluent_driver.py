@@ -174,7 +174,7 @@ class Client:
 
 
 class Member(member.Member):
-    def __init__(self, bootstrap, group, topic, protocol, assignor, session, log, limit=None, instance=None, committed=False):
+    def __init__(self, bootstrap, group, topic, protocol, assignor, session, log, limit=None, instance=None, committed=False, rack=None):
         self.topic = topic
         self.config = {
             "bootstrap.servers": bootstrap, "group.id": group, "enable.auto.commit": False,
@@ -189,6 +189,8 @@ class Member(member.Member):
             self.config |= {"fetch.wait.max.ms": 50, "topic.metadata.refresh.interval.ms": 1000}
             if protocol == "classic":
                 self.config |= {"session.timeout.ms": session, "heartbeat.interval.ms": 500}
+        if rack:
+            self.config["client.rack"] = rack
         if committed:
             self.config["isolation.level"] = "read_committed"
         super().__init__(log, limit)

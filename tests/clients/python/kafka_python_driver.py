@@ -182,7 +182,7 @@ class Member(member.Member, ConsumerRebalanceListener):
     ASSIGNORS = {"range": RangePartitionAssignor, "roundrobin": RoundRobinPartitionAssignor,
                  "sticky": StickyPartitionAssignor, "cooperative-sticky": CooperativeStickyAssignor}
 
-    def __init__(self, bootstrap, group, topic, protocol, assignor, session, log, limit=None, instance=None, committed=False):
+    def __init__(self, bootstrap, group, topic, protocol, assignor, session, log, limit=None, instance=None, committed=False, rack=None):
         self.topic = topic
         self.config = {
             "bootstrap_servers": bootstrap, "group_id": group, "enable_auto_commit": False,
@@ -192,6 +192,8 @@ class Member(member.Member, ConsumerRebalanceListener):
         if session is not None:
             self.config |= {"fetch_max_wait_ms": 50, "metadata_max_age_ms": 1000, "session_timeout_ms": session,
                             "heartbeat_interval_ms": 500}
+        if rack:
+            self.config["client_rack"] = rack
         if committed:
             self.config["isolation_level"] = "read_committed"
         super().__init__(log, limit)

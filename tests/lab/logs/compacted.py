@@ -35,9 +35,9 @@ def with_emptied_segment_ends(brokers: Brokers) -> Topic:
     return topic
 
 
-def with_many_producers(brokers: Brokers, producers: int = 30) -> Topic:
+def with_many_producers(brokers: Brokers, producers: int = 30, replicas: Sequence[int] = (1,)) -> Topic:
     """The cleaner keeps the last batch of each idempotent producer. Runs of such empty batches alternate with records."""
-    topic = Topic(brokers, COMPACT)
+    topic = Topic(brokers, COMPACT, [list(replicas)])
     overwritten = [number for number in range(producers) if number % 5 in (0, 1, 3)]
     for record in pairs([*range(producers), *overwritten]):
         topic.write([record], is_idempotent=True)

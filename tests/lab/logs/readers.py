@@ -22,8 +22,9 @@ RECORDS_MAX = 200
 
 
 class Reader:
-    def __init__(self, driver: Client, topic: Topic, directory: Path) -> None:
+    def __init__(self, driver: Client, topic: Topic, directory: Path, rack: str | None) -> None:
         self.group = driver.name
+        self.rack = rack
         self.topic = topic
         self.member = Member(driver.name, driver.another(), directory)
         self.judge = Judge(driver.name)
@@ -34,7 +35,7 @@ class Reader:
         self.topic.brokers.at_coordinator(self.group, calls.has_offset(self.group, "another-topic", 0))
         try:
             self.member.join(self.topic.brokers.bootstrap, self.group, self.topic.name, *ASSIGNORS[self.member.name][0],
-                             session=None, committed=True, limit=RECORDS_MAX)
+                             session=None, committed=True, limit=RECORDS_MAX, rack=self.rack)
         except Refused as refusal:
             self.judge.note("error", str(refusal))
 

@@ -4,8 +4,9 @@ import json
 from contextlib import suppress
 from pathlib import Path
 
-from lab import calls
+from lab import calls, segments
 from lab.logs import compacted
+from lab.logs.readers import FETCHES
 from lab.logs.stage import Stage
 from lab.logs.topic import TENTH, Topic, pairs
 from lab.proof import check, wait_for
@@ -75,6 +76,27 @@ def moved(stage: Stage) -> None:
         wait_for("the move to the other disk", lambda: (other / f"{topic.name}-0").exists())
 
 
+def follower(stage: Stage) -> None:
+    """The readers are in the rack of a follower, which has empty batches too. kafka-go ignores racks, and reads from the leader."""
+    brokers = stage.brokers(["replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"], count=2)
+    for node, rack in zip(brokers.nodes, ["far", "near"]):
+        node.config.append(f"broker.rack={rack}")
+    topic = compacted.with_many_producers(brokers.start(), replicas=[1, 2])
+
+    def follower_batches() -> list[int]:
+        with suppress(FileNotFoundError):
+            return [count for *_, count in segments.batches(brokers.nodes[1].data, topic.name, 0)]
+        return []
+
+    topic.alter("segment.ms=200")
+    wait_for("the follower has compacted its log", lambda: follower_batches().count(0) == len(topic.empty_offsets()))
+    topic.alter("segment.ms")
+    with stage.reading(topic, rack="near"):
+        pass
+    served = brokers.lab.values(FETCHES)
+    check(stage.libraries == ["kafka-go"] or len(served) == 2 and served[1] > 0, f"the nodes have served {served} fetches")
+
+
 def unclean_election(stage: Stage) -> None:
     """A replica that lacks the last records has become the leader, and has given their offsets to new records."""
     brokers = stage.brokers(count=3).start()
@@ -101,4 +123,4 @@ def quota(stage: Stage) -> None:
     check(brokers.counter("ottla_quota_throttle_seconds_total"), "no reader was throttled")
 
 
-KINDS = [never_written, closed, moved, unclean_election, quota]
+KINDS = [never_written, closed, moved, follower, unclean_election, quota]

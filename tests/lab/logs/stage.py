@@ -29,9 +29,10 @@ class Stage:
         return Brokers(Path(tempfile.mkdtemp(prefix="cluster-", dir=self.home)), config, **options)
 
     @contextmanager
-    def reading(self, topics: Topic | Mapping[str, Topic], expected_error: str | None = None) -> Iterator[Readers]:
+    def reading(self, topics: Topic | Mapping[str, Topic], expected_error: str | None = None, rack: str | None = None) -> Iterator[Readers]:
         """The libraries read one topic, or each its own, during the block. At its end, they must pass `Readers.finish`."""
-        self.readers = [Reader(driver, topics if isinstance(topics, Topic) else topics[driver.name], self.home) for driver in self.drivers]
+        self.readers = [Reader(driver, topics if isinstance(topics, Topic) else topics[driver.name], self.home, rack)
+                        for driver in self.drivers]
         readers = Readers(self.readers, expected_error)
         try:
             readers.join()

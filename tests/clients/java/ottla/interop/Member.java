@@ -59,6 +59,9 @@ final class Member implements ConsumerRebalanceListener {
             config.put("fetch.max.wait.ms", "50");
             config.put("metadata.max.age.ms", "1000");
         }
+        if (request.hasNonNull("rack")) {
+            config.put("client.rack", request.get("rack").asText());
+        }
         if (request.path("committed").asBoolean()) {
             config.put("isolation.level", "read_committed");
         }
