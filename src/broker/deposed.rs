@@ -23,7 +23,7 @@ pub(super) struct Deposals {
     /// The leaderships that a report of a lost replica has ended, and that are not deposed yet.
     lost: BTreeMap<ReplicaKey, LeaderEpoch>,
     /// The leaders that were deposed because the broker has heard of its fence.
-    fenced: Vec<Arc<Replica>>,
+    fenced: BTreeMap<ReplicaKey, Arc<Replica>>,
     /// What the last update acted on.
     judged: Option<Facts>,
 }
@@ -59,7 +59,7 @@ impl Deposals {
         let image = broker.metadata.image();
         let version = image.version();
         if !broker.contact.has_unapplied_fencing() {
-            for replica in std::mem::take(&mut self.fenced) {
+            for replica in std::mem::take(&mut self.fenced).into_values() {
                 replica.set_deposed(None);
             }
         }
@@ -73,9 +73,11 @@ impl Deposals {
             return;
         }
         if facts.is_fenced {
-            self.fenced = broker.replicas.all();
-            self.fenced
-                .retain(|replica| depose(broker, &image, &facts.ahead, replica.key()));
+            for replica in broker.replicas.all() {
+                if depose(broker, &image, &facts.ahead, replica.key()) {
+                    self.fenced.insert(replica.key(), replica);
+                }
+            }
         }
         self.lost.retain(|key, epoch| {
             let is_current = partition_of(&image, *key)
