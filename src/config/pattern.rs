@@ -20,8 +20,11 @@ const TEXT_BYTES_MAX: usize = 1 << 15;
 /// The size limit of a short pattern's compiled form. It is enough for several times
 /// `[\w.-]{1,249}`.
 const COMPILED_BYTES_MAX: usize = 1 << 18;
-/// Each byte of the text raises that limit, so that any list of names fits.
-const COMPILED_BYTES_PER_TEXT_BYTE: usize = 128;
+/// Each byte of a list of names raises that limit, so that the list fits.
+const COMPILED_BYTES_PER_LIST_BYTE: usize = 128;
+/// The number of alternatives and repetitions that such a list may have. Matching takes time for
+/// each of them.
+const LIST_CHOICES_MAX: usize = 2048;
 /// The size limit of the matcher's cache of states.
 const CACHE_BYTES_MAX: usize = 1 << 20;
 /// How deep groups may nest.
@@ -43,8 +46,8 @@ impl Pattern {
             let reason = format!("it is longer than {TEXT_BYTES_MAX} bytes");
             return Err(InvalidPattern(reason));
         }
-        let size_max = COMPILED_BYTES_MAX + text.len() * COMPILED_BYTES_PER_TEXT_BYTE;
         let text = without_quotes(text);
+        let size_max = compiled_size_max(&text);
         // The translation comes second, because it would change the meaning of a few patterns that
         // the `regex` crate accepts, and that mirrors have stored.
         let compiled = compile_whole(&text, size_max).or_else(|error| match error {
@@ -62,6 +65,15 @@ impl Pattern {
     pub fn matches(&self, name: &str) -> bool {
         self.0.is_match(name.as_bytes())
     }
+}
+
+/// A count can make a short text large, so a pattern with one never counts as a list.
+fn compiled_size_max(text: &str) -> usize {
+    let choices = text.matches(['|', '?', '*', '+']).count();
+    if text.contains('{') || choices > LIST_CHOICES_MAX {
+        return COMPILED_BYTES_MAX;
+    }
+    COMPILED_BYTES_MAX + text.len() * COMPILED_BYTES_PER_LIST_BYTE
 }
 
 fn compile_whole(text: &str, size_max: usize) -> Result<Regex, regex::Error> {
@@ -145,6 +157,12 @@ mod tests {
         let deep = format!("{}a{}", "(".repeat(500), ")".repeat(500));
         assert!(Pattern::new(&deep).is_err());
         assert!(Pattern::new(&"[a]".repeat(TEXT_BYTES_MAX)).is_err());
+        let padded = format!(
+            "(?:(?:.?){{1000}}){{15}}{}",
+            "(?:)".repeat(1000) + &"x".repeat(9000)
+        );
+        assert!(Pattern::new(&padded).is_err());
+        assert!(Pattern::new(&".?".repeat(15_000)).is_err());
     }
 
     /// With Unicode classes, the first two patterns would take 3 MiB or more, and be refused.
