@@ -17,7 +17,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use ottla_client::mirror::{PartitionState, Receipt, SyncStatus, TopicReceipt, TopicStatus};
 use ottla_client::{At, Metadata, RETRY_BACKOFF};
-use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{MirrorChange, MirrorState, Phase};
 use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_platform::collect::CollectTree as _;
@@ -151,23 +150,25 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
 }
 
 /// A read-only source lets its open transactions finish, and no new one begin. Its logs are
-/// therefore final once none is open.
+/// therefore final once none is open. The source's feature level does not matter here, because it
+/// can be raised during the pause.
 async fn check_transactions_have_ended(sync: &mut Syncer<'_>, metadata: &Metadata) -> Result<()> {
-    let lets_finish = sync
-        .inventory
-        .as_ref()
-        .is_some_and(|it| it.is_read_only && Feature::FinishingTransactions.exists_at(it.level));
-    if !lets_finish {
+    if !sync.inventory.as_ref().is_some_and(|it| it.is_read_only) {
         return Ok(());
     }
     let mut answers = Vec::new();
     for broker in metadata.brokers.keys() {
         let answer = sync.source.open_transactions(*broker).await;
-        answers.push(answer.map_err(|error| {
+        let answer = answer.map_err(|error| {
             NotYet(format!(
                 "broker {broker} of the source has not listed its open transactions: {error:#}"
             ))
-        })?);
+        })?;
+        let Some(answer) = answer else {
+            // With a broker of an older release, no transaction can write during a pause.
+            return Ok(());
+        };
+        answers.push(answer);
     }
     match verdicts::unfinished_transactions(&answers) {
         Some(reason) => bail!(NotYet(reason)),

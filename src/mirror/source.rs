@@ -224,16 +224,23 @@ impl Source {
         Ok(from_json(&response.mirrors)?)
     }
 
-    /// Asks one broker of a source at feature level 26 or above.
-    pub(super) async fn open_transactions(&mut self, broker: i32) -> Result<OpenTransactions> {
+    /// `None` if the broker runs a release that cannot list them. Only a source that provides an
+    /// inventory supports this request.
+    pub(super) async fn open_transactions(
+        &mut self,
+        broker: i32,
+    ) -> Result<Option<OpenTransactions>> {
         let request = DescribeMirrorsRequest {
             name: None,
             scope: TRANSACTIONS_SCOPE,
         };
         let answer = self.client.broker(broker)?.call(&request).await?;
         let response = answer.decode()?;
+        if response.error_code == ErrorCode::InvalidRequest {
+            return Ok(None);
+        }
         answer.check(response.error_code)?;
-        Ok(from_json(&response.mirrors)?)
+        Ok(Some(from_json(&response.mirrors)?))
     }
 
     /// Returns `None` if the source does not list its users.

@@ -17,6 +17,7 @@ use super::list_transactions::list_transactions_in_partition;
 use crate::authorize::{Operation, Resource, has_authorizer, permits};
 use crate::context::Context;
 use crate::mirrors::{Asked, MirrorAnswer, call_mirror_task, refusal};
+use crate::partitions::await_metadata_applied;
 
 /// The number of open transactions that one broker names.
 const NAMED_TRANSACTIONS_MAX: usize = 20;
@@ -51,9 +52,11 @@ async fn describe_open_transactions(cx: &Context) -> MirrorAnswer {
         return refusal;
     }
     let image = cx.broker.metadata.image();
+    // The coordinators let transactions begin until they have got the image.
+    let is_applied = await_metadata_applied(&cx.broker, image.version()).await;
     let topic = image.topics().by_name(TRANSACTION_TOPIC);
     let mut open = OpenTransactions {
-        is_read_only: image.read_only().is_some(),
+        is_read_only: is_applied && image.read_only().is_some(),
         partition_count: topic.map_or(0, |it| it.partition_count()),
         ..OpenTransactions::default()
     };

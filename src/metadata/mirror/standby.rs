@@ -17,7 +17,7 @@ use crate::record::{Record, Resource};
 /// principal.
 pub const INVENTORY_SCOPE: i8 = 4;
 pub const USERS_SCOPE: i8 = 5;
-/// The `scope` that asks one broker for its [`OpenTransactions`], from feature level 26 on.
+/// The `scope` that asks one broker for its [`OpenTransactions`]. Release 0.1.5 lacks it.
 pub const TRANSACTIONS_SCOPE: i8 = 7;
 
 /// The transactions that have not ended at the coordinators of one broker.
