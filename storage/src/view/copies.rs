@@ -99,6 +99,15 @@ impl SegmentCopy {
         })
     }
 
+    /// Keeps the first `size` bytes of a buffer for joining, and frees the rest.
+    pub(super) fn keep_joined(&mut self, size: usize) {
+        self.buffer.truncate(size);
+        self.buffer.shrink_to_fit();
+        self.range = 0..size as u64;
+        JOINED_BYTES.fetch_sub(self.joined_bytes - size, Ordering::Relaxed);
+        self.joined_bytes = size;
+    }
+
     /// The bytes at these positions of the segment, if the copy has all of them.
     pub(super) fn get(&self, wanted: Range<u64>) -> Option<&[u8]> {
         let index = |position: u64| usize::try_from(position.checked_sub(self.range.start)?).ok();
@@ -148,10 +157,13 @@ mod tests {
     #[test]
     fn joined_batches_share_one_limit() {
         let half = JOINED_BYTES_MAX / 2 + 1;
-        let first = SegmentCopy::for_joining(half).unwrap();
+        let mut first = SegmentCopy::for_joining(half).unwrap();
         assert!(SegmentCopy::for_joining(half).is_none());
-        drop(first);
+        first.keep_joined(100);
         assert!(SegmentCopy::for_joining(half).is_some());
+        assert!(SegmentCopy::for_joining(JOINED_BYTES_MAX).is_none());
+        drop(first);
+        assert!(SegmentCopy::for_joining(JOINED_BYTES_MAX).is_some());
     }
 
     #[test]

@@ -124,7 +124,7 @@ impl FileRange {
             copy.buffer.copy_within(bytes.clone(), size);
             size += bytes.len();
         }
-        copy.range = 0..size as u64;
+        copy.keep_joined(size);
         Ok(Some(Self {
             file: None,
             position: 0,

@@ -48,6 +48,7 @@ pub(super) fn read(
         // More would be verified, but not sent.
         ask.max_bytes = JOINED_BYTES_MAX;
     }
+    let was_urgent = results.is_urgent;
     let mut read = match source.read(&ask, reader, results) {
         Err(ErrorCode::KafkaStorageError) if log.holes().any(|it| it.contains(&offset)) => {
             return at_hole(source);
@@ -70,6 +71,8 @@ pub(super) fn read(
             if let Some(store) = store {
                 store.note_empty_batches(key, offset..end);
             }
+            // A downloaded chunk ends the wait only if it has something to send.
+            results.is_urgent = was_urgent;
             return Ok(continued(source, end));
         }
     }
