@@ -190,7 +190,7 @@ fn an_offset_fetch_is_deferred_until_offsets_and_records_are_restored() {
             send_and_commit(world, fetch).map(|it| it.offsets.iter().any(|one| one.is_unstable))
         };
         assert_eq!(ask(Some(vec![test_partition()]), true), Ok(is_held));
-        let refusal = is_held.then_some(GroupError::LoadInProgress);
+        let refusal = is_held.then_some(GroupError::Restoring);
         assert_eq!(ask(Some(vec![test_partition()]), false).err(), refusal);
         assert_eq!(ask(None, true), Ok(false));
     }
