@@ -207,6 +207,8 @@ pub(crate) struct Segment {
     /// Whether the segment stands for records that were lost to damage. Its file then holds only a
     /// placeholder batch for their offsets.
     is_hole: bool,
+    /// Whether the segment is a hole whose leader epochs were lost together with its records.
+    has_lost_epochs: bool,
     /// Whether the file is an `Excerpt`: a range of batches that was stored outside the log, such
     /// as in the object store. Reads of an excerpt skip verification, because the code that
     /// supplied the file has already verified the bytes.
@@ -248,6 +250,7 @@ impl Segment {
             size: OnceLock::new(),
             max_timestamp: OnceLock::new(),
             is_hole: false,
+            has_lost_epochs: false,
             is_excerpt: false,
             is_suspect: AtomicBool::new(false),
             verification_cache: VerificationCache::default(),
@@ -285,13 +288,19 @@ impl Segment {
                 .home
                 .fs
                 .open(&segment.path(FileKind::Log), OpenMode::Read)?;
-            segment.is_hole = read_placeholder_header(&*file, size)?.is_some();
+            let placeholder = read_placeholder_header(&*file, size)?;
+            segment.is_hole = placeholder.is_some();
+            segment.has_lost_epochs = placeholder.is_some_and(|it| it.leader_epoch().is_none());
         }
         Ok(segment)
     }
 
     pub(crate) fn is_hole(&self) -> bool {
         self.is_hole
+    }
+
+    pub(crate) fn has_lost_epochs(&self) -> bool {
+        self.has_lost_epochs
     }
 
     pub(crate) fn is_damage_suspected(&self) -> bool {

@@ -35,6 +35,9 @@ pub(crate) struct HolePatch {
     /// The leader epoch at the end of the patch. If the offsets right after the patch are still
     /// missing, their placeholder batch gets at least this epoch.
     last_epoch: Option<LeaderEpoch>,
+    /// Whether the hole's epochs are unknown. What remains of it then gets no epoch either, because
+    /// a guess would make the log disagree with the replicas that have those records.
+    has_lost_epochs: bool,
 }
 
 impl HolePatch {
@@ -43,11 +46,8 @@ impl HolePatch {
     /// that part. Returns `None` if the range or any batch fails validation.
     pub(crate) fn new(view: &LogView, offsets: Range<Offset>, records: &[u8]) -> Option<Self> {
         let at = view.index_of_segment_containing(offsets.start);
-        let hole = view
-            .segments
-            .get(at)
-            .filter(|segment| segment.is_hole())?
-            .base()..view.segment_end_offset(at);
+        let segment = view.segments.get(at).filter(|segment| segment.is_hole())?;
+        let hole = segment.base()..view.segment_end_offset(at);
         if offsets.is_empty() || offsets.end > hole.end {
             return None;
         }
@@ -72,6 +72,7 @@ impl HolePatch {
             bytes: Vec::with_capacity(records.len()),
             has_other_epochs: false,
             last_epoch: epoch,
+            has_lost_epochs: segment.has_lost_epochs(),
         };
         let mut order = LogOrder::new(patch.offsets.start, None);
         for batch in Batches::new(records) {
@@ -116,6 +117,10 @@ impl HolePatch {
             })?;
             sync_names()
         };
+        let leave_hole = |rest: Range<Offset>, epoch: Option<LeaderEpoch>| {
+            let epoch = epoch.filter(|_| !self.has_lost_epochs);
+            write(rest.start, &encode_lost_records_placeholder(&rest, epoch))
+        };
         if self.has_other_epochs {
             epochs::remove_checkpoint(home)?;
         }
@@ -126,20 +131,11 @@ impl HolePatch {
             remove_snapshots_above(home, hole.start)?;
         }
         if offsets.end < hole.end {
-            write(
-                offsets.end,
-                &encode_lost_records_placeholder(
-                    &(offsets.end..hole.end),
-                    self.last_epoch.max(*epoch),
-                ),
-            )?;
+            leave_hole(offsets.end..hole.end, self.last_epoch.max(*epoch))?;
         }
         write(offsets.start, &self.bytes)?;
         if hole.start < offsets.start {
-            write(
-                hole.start,
-                &encode_lost_records_placeholder(&(hole.start..offsets.start), *epoch),
-            )?;
+            leave_hole(hole.start..offsets.start, *epoch)?;
         } else if offsets.start < hole.start {
             leftovers::remove_segment(home, hole.start)?;
             sync_names()?;

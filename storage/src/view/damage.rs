@@ -38,6 +38,16 @@ impl LogView {
         (0..self.segments.len()).filter_map(|at| self.lost_offsets_of_segment(at))
     }
 
+    /// If the offsets just below `end` were lost together with their leader epochs, returns the
+    /// first of them. They may belong to any epoch between those of their neighbours, whatever
+    /// [`Self::end_offset_for`] says.
+    pub fn start_of_lost_epochs(&self, end: Offset) -> Option<Offset> {
+        let below = self.segments.iter().rev();
+        let below = below.skip_while(|segment| segment.base() >= end);
+        let first = below.take_while(|it| it.has_lost_epochs()).last()?;
+        Some(first.base())
+    }
+
     fn lost_offsets_of_segment(&self, at: usize) -> Option<Range<Offset>> {
         let segment = self.segments.get(at).filter(|segment| segment.is_hole())?;
         Some(segment.base().max(self.log_start)..self.segment_end_offset(at))

@@ -772,6 +772,36 @@ fn lost_records_are_restored_in_any_order_but_only_from_valid_batches() {
     assert_eq!(query_whole_log(&log.view()).unwrap(), original.answers);
 }
 
+/// Regression: the rest of the hole took the epoch of the patch. A leader then told the followers
+/// that had the later epochs to truncate them.
+#[test]
+fn a_hole_without_epochs_has_none_until_it_is_filled() {
+    let original = UndamagedLog::new(false);
+    let disk = original.disk.fork();
+    for path in original.file_paths() {
+        if path.starts_with(file("")) {
+            Fs::remove(&disk.mount(), &path).unwrap();
+        }
+    }
+    disk.mount().sync_dir(&file("")).unwrap();
+    let (bench, mut log) = original.open_and_drop_damaged_batches(&disk, "without any file");
+    let end = original.answers.bounds.end;
+    assert_eq!(log.view().start_of_lost_epochs(end), Some(offset(0)));
+    for rest in [offset(2), offset(5)] {
+        let start = log.view().holes().next().unwrap().start;
+        log = repair_successfully(&bench, log, original.build_patch_for_offsets(start..rest));
+        assert_eq!(log.view().start_of_lost_epochs(end), Some(rest));
+        assert_eq!(log.view().start_of_lost_epochs(rest), None);
+    }
+    let log = repair_successfully(
+        &bench,
+        log,
+        original.build_patch_for_offsets(offset(5)..end),
+    );
+    assert_eq!(log.view().start_of_lost_epochs(end), None);
+    assert_eq!(query_whole_log(&log.view()).unwrap(), original.answers);
+}
+
 /// Regression: a range of lost offsets (a hole) was split at the log start offset. The batch that
 /// spans the log start offset fitted in neither part, so the repair always rejected that batch.
 #[test]

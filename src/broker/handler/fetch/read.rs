@@ -540,8 +540,18 @@ fn find_divergence(
         None => view.log.end_offset_for(last),
     };
     let found = found.ok_or(ErrorCode::OffsetOutOfRange)?;
-    let epoch = found.epoch;
     let end = found.end;
+    // The client's epoch may be among those that this log has lost. Its records may then be the
+    // only copy, and must not be truncated for an epoch that the repair has not brought back yet.
+    let may_be_lost = || {
+        let start = view.log.start_of_lost_epochs(end);
+        start.is_some_and(|start| start < offset)
+    };
+    let epoch = if found.epoch < last && may_be_lost() {
+        last
+    } else {
+        found.epoch
+    };
     let is_diverging = epoch < last || end < offset;
     Ok(is_diverging.then(|| EpochEndOffset {
         epoch: epoch.get(),
