@@ -50,6 +50,10 @@ fn an_open_transaction_writes_sends_offsets_and_ends_but_the_next_one_waits() {
 
 /// No log shows this transaction, and the source's end offsets stand still.
 #[test]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the producer's silence is what is tested"
+)]
 fn a_switch_waits_for_a_transaction_that_first_writes_ten_seconds_into_the_pause() {
     let east = source();
     let west = standby_of(&east);
