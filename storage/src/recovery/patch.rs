@@ -33,7 +33,7 @@ pub(crate) struct HolePatch {
     /// Whether the leader epoch of any batch in the patch differs from the epoch in `hole`.
     has_other_epochs: bool,
     /// The leader epoch at the end of the patch. If the offsets right after the patch are still
-    /// missing, their placeholder batch gets at least this epoch.
+    /// missing, their placeholder batch gets at least this epoch, unless `has_lost_epochs` is set.
     last_epoch: Option<LeaderEpoch>,
     /// Whether the hole's epochs are unknown. What remains of it then gets no epoch either, because
     /// a guess would make the log disagree with the replicas that have those records.

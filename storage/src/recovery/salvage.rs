@@ -225,13 +225,10 @@ fn plan_placeholder_segments<'a>(
             .end
             .min(start.saturating_add(OFFSETS_PER_BATCH_MAX))
             .min(next_epoch.unwrap_or(Offset::MAX));
-        parts.push((
-            start,
-            ReplacementSegment::Hole(
-                start..end,
-                epochs.epoch_for_offset(end.saturating_sub(1)).max(*before),
-            ),
-        ));
+        // Without the checkpoint, any later epoch may have begun among the lost records.
+        let known = epochs.epoch_for_offset(end.saturating_sub(1));
+        let epoch = known.and_then(|_| known.max(*before));
+        parts.push((start, ReplacementSegment::Hole(start..end, epoch)));
         start = end;
     }
     parts

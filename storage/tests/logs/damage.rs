@@ -802,6 +802,21 @@ fn a_hole_without_epochs_has_none_until_it_is_filled() {
     assert_eq!(query_whole_log(&log.view()).unwrap(), original.answers);
 }
 
+/// Regression: without the checkpoint, a hole took the epoch of the batch before it, although a
+/// later epoch had begun among the lost records.
+#[test]
+fn a_salvage_without_the_checkpoint_guesses_no_epoch() {
+    let original = UndamagedLog::new(false);
+    let disk = original.disk_with_replaced_file(&file("leader-epoch-checkpoint"), None);
+    let first_batch = original.answers.batches[0].clone();
+    disk.plant(&file(FIRST_SEGMENT_NAME), first_batch);
+    let (bench, log) = original.open_and_drop_damaged_batches(&disk, "a shortened segment");
+    let hole = log.view().holes().next().unwrap();
+    assert_eq!(log.view().start_of_lost_epochs(hole.end), Some(offset(1)));
+    let log = repair_successfully(&bench, log, original.build_patch_for_offsets(hole));
+    assert_eq!(query_whole_log(&log.view()).unwrap(), original.answers);
+}
+
 /// Regression: a range of lost offsets (a hole) was split at the log start offset. The batch that
 /// spans the log start offset fitted in neither part, so the repair always rejected that batch.
 #[test]
