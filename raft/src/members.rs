@@ -18,6 +18,7 @@
 //! roles, for nodes that joined later, for dead voters and for operators' requests.
 
 mod orders;
+mod racks;
 mod seats;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,7 @@ use crate::metrics::Metrics;
 use crate::types::{Member, NodeId};
 
 pub use orders::{Order, OrderError};
+pub use racks::{Spreading, choose_voters};
 pub use seats::{Seating, Step, are_voters_chosen};
 
 /// A member that has not answered for this long does not count as healthy.
@@ -87,6 +89,22 @@ pub enum Change {
 /// Returns the next membership change, or `None` if no change is both needed and safe now.
 /// `metrics` must come from the leader. `seen` lists the reachable nodes of the cluster.
 pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Change> {
+    next_change_in_racks(
+        metrics,
+        seen,
+        leaving,
+        &BTreeMap::new(),
+        &Spreading::default(),
+    )
+}
+
+fn next_change_in_racks(
+    metrics: &Metrics,
+    seen: &[Seen],
+    leaving: &Leaving,
+    racks: &BTreeMap<NodeId, String>,
+    spreading: &Spreading,
+) -> Option<Change> {
     if let [_, .., after] = &metrics.voter_sets[..] {
         // Two voter sets (joint consensus) mean that a membership change is unfinished, so finish
         // it. If this node, the leader, is not among the new voters, use `Change::Voters`, which
@@ -104,9 +122,9 @@ pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Optio
     if let Some(node) = observers.find(|node| leaving.members.contains(node)) {
         return Some(Change::Dismiss(*node));
     }
-    plan_demotion_of_leaving_voters(metrics, seen, leaving).or_else(|| {
+    plan_demotion_of_leaving_voters(metrics, seen, leaving, racks, spreading).or_else(|| {
         seen.iter()
-            .find_map(|one| next_change_for_node(metrics, one, seen, leaving))
+            .find_map(|one| next_change_for_node(metrics, one, seen, leaving, racks))
     })
 }
 
@@ -117,6 +135,8 @@ fn plan_demotion_of_leaving_voters(
     metrics: &Metrics,
     seen: &[Seen],
     leaving: &Leaving,
+    racks: &BTreeMap<NodeId, String>,
+    spreading: &Spreading,
 ) -> Option<Change> {
     let voters = || metrics.voters.keys().copied();
     let mut after: BTreeSet<_> = voters().filter(|node| leaving.may_vote(*node)).collect();
@@ -124,14 +144,12 @@ fn plan_demotion_of_leaving_voters(
         return None;
     }
     if after.len() % 2 == 0 {
-        if let Some(next) = promotable_observers(metrics, seen, leaving).first() {
-            after.insert(*next);
-        } else if after.len() > 2 {
-            // Demote one more voter to keep the number of voters odd. Prefer a voter that does not
-            // answer.
-            let others = after.iter().copied().filter(|node| *node != metrics.node);
-            let last = others.max_by_key(|node| (!is_healthy(metrics, *node), *node));
-            after.retain(|node| Some(*node) != last);
+        let ready = promotable_observers(metrics, seen, leaving);
+        let count = after.len();
+        if !ready.is_empty() {
+            after = choose_voters(after, &ready, count + 1, racks);
+        } else if count > 2 {
+            after = spreading.without_spare_voter(metrics, &after, racks);
         }
     }
     has_joint_majority(metrics, &after).then_some(Change::FewerVotes(after))
@@ -151,15 +169,14 @@ fn has_joint_majority(metrics: &Metrics, after: &BTreeSet<NodeId>) -> bool {
         .all(|set| healthy(set) > set.len() / 2)
 }
 
-fn promotable_observers(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> BTreeSet<NodeId> {
+fn promotable_observers(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Vec<NodeId> {
     let has_same_disk = |seen: &&Seen| {
         let known = metrics.observers.get(&seen.node);
         known.is_some_and(|known| known.directory == seen.member.directory)
     };
     let nodes = seen.iter().filter(has_same_disk).map(|seen| seen.node);
-    nodes
-        .filter(|node| leaving.may_vote(*node) && is_caught_up(metrics, *node))
-        .collect()
+    let ready = nodes.filter(|node| leaving.may_vote(*node) && is_caught_up(metrics, *node));
+    Vec::from_iter(ready.collect::<BTreeSet<_>>())
 }
 
 fn next_change_for_node(
@@ -167,6 +184,7 @@ fn next_change_for_node(
     seen: &Seen,
     all: &[Seen],
     leaving: &Leaving,
+    racks: &BTreeMap<NodeId, String>,
 ) -> Option<Change> {
     debug_assert!(all.contains(seen));
     let node = seen.node;
@@ -201,11 +219,9 @@ fn next_change_for_node(
             } else {
                 1
             };
-            let joining = ready.iter().take(needed);
-            (joining.len() == needed).then(|| {
-                let voters = metrics.voters.keys().chain(joining);
-                Change::Voters(voters.copied().collect())
-            })
+            let count = metrics.voters.len() + needed;
+            let after = choose_voters(seats::voter_ids(metrics), &ready, count, racks);
+            (after.len() == count).then_some(Change::Voters(after))
         }
     }
 }

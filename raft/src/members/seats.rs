@@ -13,7 +13,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Change, Leaving, Seen, has_joint_majority, is_caught_up, is_healthy, next_change};
+use super::{
+    Change, Leaving, Seen, Spreading, choose_voters, has_joint_majority, is_caught_up, is_healthy,
+    next_change_in_racks,
+};
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
@@ -69,26 +72,42 @@ impl Seating {
     /// Returns the leader's next action, or `None` if there is nothing to do now. `metrics` must
     /// come from the leader. `seen` lists the nodes that the leader can reach.
     pub fn next_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
+        self.next_step_with(metrics, seen, &Spreading::default())
+    }
+
+    /// Like [`Self::next_step`]. If nothing else is due, it also moves a vote to another rack.
+    pub fn next_step_with(
+        &self,
+        metrics: &Metrics,
+        seen: &[Seen],
+        spreading: &Spreading,
+    ) -> Option<Step> {
         let own = || {
-            self.plan_voter_reservation_update(metrics, seen)
+            self.plan_voter_reservation_update(metrics, seen, &spreading.pinned)
                 .or_else(|| self.plan_voter_removal(metrics))
                 .or_else(|| self.plan_observer_promotion(metrics))
                 .or_else(|| self.plan_voter_replacement(metrics))
         };
         let own = (metrics.voter_sets.len() == 1).then(own).flatten();
-        own.or_else(|| {
+        let needed = own.or_else(|| {
             let mut leaving = self.leaving.clone();
             let is_chosen = are_voters_chosen(metrics, |node| self.joined.contains(&node));
+            let is_fulfilled =
+                |node| spreading.pinned.contains(node) && metrics.voters.contains_key(node);
             let is_held_back = |node: &&NodeId| {
                 is_chosen
                     || self.joined.contains(node)
                     || !self.may_vote(**node)
-                    || !self.promised.is_empty()
+                    || !self.promised.iter().all(is_fulfilled)
             };
             leaving
                 .votes
                 .extend(metrics.observers.keys().filter(is_held_back));
-            next_change(metrics, seen, &leaving).map(Step::Change)
+            next_change_in_racks(metrics, seen, &leaving, &self.racks, spreading).map(Step::Change)
+        });
+        needed.or_else(|| {
+            let after = spreading.after_next_move(metrics, self)?;
+            self.plan_step_towards_voters(metrics, after)
         })
     }
 
@@ -110,8 +129,16 @@ impl Seating {
         self.may_be_controller(node) && !self.withdrawn.contains(&node)
     }
 
-    fn is_ready_to_vote(&self, metrics: &Metrics, node: NodeId) -> bool {
+    pub(super) fn is_ready_to_vote(&self, metrics: &Metrics, node: NodeId) -> bool {
         self.may_vote(node) && is_healthy(metrics, node) && is_caught_up(metrics, node)
+    }
+
+    /// The observers that could vote now and have no promise. Those of `--peers` come first.
+    pub(super) fn ready_observers(&self, metrics: &Metrics) -> Vec<NodeId> {
+        let mut ready: Vec<_> = metrics.observers.keys().copied().collect();
+        ready.retain(|node| self.is_ready_to_vote(metrics, *node) && !self.promised.contains(node));
+        ready.sort_by_key(|node| self.joined.contains(node));
+        ready
     }
 
     /// Chooses an observer to add to `voters`, preferring the rack that has the fewest voters.
@@ -120,26 +147,26 @@ impl Seating {
         metrics: &Metrics,
         voters: &BTreeSet<NodeId>,
     ) -> Option<NodeId> {
-        let observers = metrics.observers.keys().copied();
-        let fit = observers
-            .filter(|node| self.is_ready_to_vote(metrics, *node) && !self.promised.contains(node));
-        fit.min_by_key(|node| {
-            let rack = self.racks.get(node);
-            let neighbours = voters.iter().filter(|voter| self.racks.get(voter) == rack);
-            (neighbours.count(), self.joined.contains(node))
-        })
+        let ready = self.ready_observers(metrics);
+        let after = choose_voters(voters.clone(), &ready, voters.len() + 1, &self.racks);
+        after.difference(voters).next().copied()
     }
 
     /// Returns the next update of `promised`, the nodes with a reserved place among the voters:
     ///
     /// - A reservation ends once its node is a healthy voter, and the membership lists the node's
-    ///   current disk.
+    ///   current disk. That of a `pinned` voter ends once the node is dead or may not vote.
     /// - If a non-voter with a reservation is dead or may not vote, the reservation passes to a
     ///   suitable observer, or ends if there is none.
     /// - A voter whose disk was replaced must be removed and added again. It gets a reservation if
     ///   it might otherwise not regain its vote. It gets none if the feature level is too low
     ///   (`can_promise`), or if an operator has requested its removal (`withdrawn`).
-    fn plan_voter_reservation_update(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
+    fn plan_voter_reservation_update(
+        &self,
+        metrics: &Metrics,
+        seen: &[Seen],
+        pinned: &BTreeSet<NodeId>,
+    ) -> Option<Step> {
         let has_new_disk = |node: NodeId| {
             let voter = metrics.voters.get(&node);
             let mut seen = seen.iter().filter(|seen| seen.node == node);
@@ -147,11 +174,17 @@ impl Seating {
         };
         for &node in &self.promised {
             let from = Some(node);
+            let is_unfit = self.dead.contains(&node) || !self.may_vote(node);
             if metrics.voters.contains_key(&node) {
-                if is_healthy(metrics, node) && !has_new_disk(node) {
+                let has_ended = if pinned.contains(&node) {
+                    is_unfit
+                } else {
+                    is_healthy(metrics, node) && !has_new_disk(node)
+                };
+                if has_ended {
                     return Some(Step::Promise { from, to: None });
                 }
-            } else if self.dead.contains(&node) || !self.may_vote(node) {
+            } else if is_unfit {
                 let to = self.best_observer_to_promote(metrics, &voter_ids(metrics));
                 return Some(Step::Promise { from, to });
             }

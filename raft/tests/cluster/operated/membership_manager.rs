@@ -5,7 +5,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use ottla_raft::members::{Change, Seating, Seen, Step};
+use ottla_raft::members::{Change, Seating, Seen, Spreading, Step};
 use ottla_raft::{Metrics, NodeId};
 use tokio::time::sleep;
 
@@ -85,7 +85,9 @@ impl ClusterWithOperator {
             {
                 seating.dead.remove(&arriving.node);
             }
-            match seating.next_step(&metrics, &seen) {
+            let mut spreading = Spreading::default();
+            spreading.moves_votes = true;
+            match seating.next_step_with(&metrics, &seen, &spreading) {
                 Some(Step::Change(change)) => {
                     let event =
                         self.check_and_classify_membership_change(&change, &metrics, &seating);
