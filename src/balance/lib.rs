@@ -2,18 +2,22 @@
 //!
 //! - What has to change comes first: replicas leave the brokers that are given up, and each
 //!   partition gets as many as it should have.
+//! - Next, partitions that crowd a rack are spread over the other racks.
 //! - Then replicas go from brokers that have more to those that have fewer, as long as that makes
 //!   them more even. A cluster that is even is left alone.
 //! - Brokers with as many replicas exchange some if that makes their disks much more even.
 //! - Last, preferred leaders are spread by the order of the replicas, which copies nothing: those
 //!   of each topic, and then all.
-//! - No step puts replicas of one partition into fewer racks than they were in.
+//! - Only the first step can put a partition into fewer racks, and no step puts a copy where it
+//!   does not fit.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
 mod leaders;
 mod load;
 mod purpose;
+mod space;
+pub mod survival;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +27,8 @@ use ottla_metadata::BrokerId;
 
 use load::Loads;
 pub use purpose::Standing;
+use space::Fill;
+pub use space::Space;
 
 /// A broker as a place for replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -31,6 +37,8 @@ pub struct Place {
     pub rack: Option<String>,
     /// What it may have.
     pub room: Room,
+    /// What its disks can take.
+    pub space: Space,
 }
 
 /// What a broker may have of the replicas.
@@ -39,10 +47,12 @@ pub enum Room {
     /// It keeps what it has, and takes more.
     #[default]
     Open,
-    /// It keeps what it has, and takes no more: it is not there now, for example.
+    /// It keeps what it has, and takes no more: it is cordoned or long gone, for example.
     Closed,
     /// It has to give all of them up.
     Leaving,
+    /// Like `Closed`, but it is down and expected back, so a partition that needs its rack waits.
+    Away,
 }
 
 /// A partition that may move.
@@ -58,6 +68,8 @@ pub struct Movable {
     pub factor: usize,
     /// The replicas that are down or behind. A lower factor drops them first.
     pub out_of_sync: Vec<BrokerId>,
+    /// The brokers that cannot hold this partition. Those among its replicas are replaced.
+    pub unusable: Vec<BrokerId>,
 }
 
 /// Other replicas for one partition.
@@ -88,11 +100,36 @@ pub struct TooFewBrokers {
 pub enum Extent {
     /// Partitions that are where they may be stay there.
     Needed,
-    /// Replicas and leaders are spread evenly.
+    /// Partitions are spread over racks, and replicas and leaders evenly over brokers.
     Even,
+    /// Like `Even`, but no replica moves only for the sake of racks.
+    EvenLoad,
 }
 
-/// The moves that bring partitions where they should be, in the order of the partitions.
+/// Why a partition cannot get the replicas that it should have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Hindrance {
+    /// Too few brokers take replicas.
+    TooFewBrokers(TooFewBrokers),
+    /// It would crowd a rack only because these brokers are away.
+    RackDown(Vec<BrokerId>),
+    /// The brokers that could take a replica lack the space.
+    NoSpace,
+    /// Every broker that could take a replica would crowd a rack.
+    FewerRacks,
+}
+
+/// The moves that are possible, in the order of the partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Draft {
+    /// The moves.
+    pub moves: Vec<Move>,
+    /// The partitions that keep a replica which should go, or lack one, by position.
+    pub held: BTreeMap<usize, Hindrance>,
+}
+
+/// The moves of [`draft`], if there are enough brokers for every partition.
 ///
 /// # Errors
 /// A partition should have more replicas than there are brokers for.
@@ -101,38 +138,81 @@ pub fn plan(
     partitions: &[Movable],
     extent: Extent,
 ) -> Result<Vec<Move>, TooFewBrokers> {
-    let mut loads = Loads::new(places, partitions);
-    for (position, partition) in partitions.iter().enumerate() {
-        let factor = partition.factor;
-        let there = loads.room_for(position);
-        if factor > there {
-            return Err(TooFewBrokers {
-                partition: position,
-                factor,
-                there,
-            });
+    let Draft { moves, held } = draft(places, partitions, extent);
+    for hindrance in held.into_values() {
+        if let Hindrance::TooFewBrokers(error) = hindrance {
+            return Err(error);
         }
-        loads.settle(position, factor);
     }
-    if extent == Extent::Even {
+    Ok(moves)
+}
+
+/// Brings partitions where they should be. One that cannot get there holds up no other.
+pub fn draft(places: &BTreeMap<BrokerId, Place>, partitions: &[Movable], extent: Extent) -> Draft {
+    let mut loads = Loads::new(places, partitions, Fill::Whole);
+    let mut held = BTreeMap::new();
+    for (position, partition) in partitions.iter().enumerate() {
+        if let Err(hindrance) = loads.settle(position, partition) {
+            held.insert(position, hindrance);
+        }
+    }
+    if extent != Extent::Needed {
+        let mut staying = places.values().filter(|it| it.room != Room::Leaving);
+        loads.fill = Fill::for_balancing(staying.clone().map(|it| &it.space));
+        // While racks are being added, a broker without one may be in any of them.
+        if extent == Extent::Even && staying.all(|it| it.rack.is_some()) {
+            for position in 0..partitions.len() {
+                while loads.relieve_rack(position) {}
+            }
+        }
         while loads.even_out() || loads.even_out_bytes() {}
     }
     let mut wanted = loads.into_replicas();
-    if extent == Extent::Even {
+    if extent != Extent::Needed {
         let topics: Vec<_> = partitions.iter().map(|one| one.topic).collect();
         leaders::spread(places, &topics, &mut wanted);
     }
+    let moves = moves_to(partitions, wanted);
+    Draft { moves, held }
+}
+
+/// Replaces the unusable replicas of up to `count_max` partitions, beginning with those that have
+/// the fewest in-sync replicas. It changes no other replica, and crowds no rack.
+pub fn heal(places: &BTreeMap<BrokerId, Place>, partitions: &[Movable], count_max: usize) -> Draft {
+    let mut loads = Loads::new(places, partitions, Fill::Healing);
+    let mut by_need: Vec<_> = partitions.iter().enumerate().collect();
+    by_need.retain(|(_, it)| !it.unusable.is_empty());
+    by_need.sort_by_key(|(_, it)| it.replicas.len().saturating_sub(it.out_of_sync.len()));
+    let mut held = BTreeMap::new();
+    let mut moving = BTreeSet::new();
+    for (position, partition) in by_need {
+        if moving.len() >= count_max {
+            break;
+        }
+        let replicas = partition.replicas.iter();
+        for lost in replicas.filter(|id| partition.unusable.contains(id)) {
+            if let Err(hindrance) = loads.substitute(position, *lost) {
+                held.insert(position, hindrance);
+            } else {
+                moving.insert(position);
+            }
+        }
+    }
+    let moves = moves_to(partitions, loads.into_replicas());
+    Draft { moves, held }
+}
+
+fn moves_to(partitions: &[Movable], wanted: Vec<Vec<BrokerId>>) -> Vec<Move> {
     let moves = partitions.iter().zip(wanted).enumerate();
     let moves = moves.filter(|(_, (partition, replicas))| partition.replicas != *replicas);
-    Ok(moves
-        .map(|(position, (partition, replicas))| {
-            let before: BTreeSet<_> = partition.replicas.iter().collect();
-            let copies = replicas.iter().filter(|id| !before.contains(id)).count();
-            Move {
-                partition: position,
-                bytes: partition.bytes * copies as u64,
-                replicas,
-            }
-        })
-        .collect())
+    let moves = moves.map(|(position, (partition, replicas))| {
+        let is_new = |id: &&BrokerId| !partition.replicas.contains(id);
+        let copies = replicas.iter().filter(is_new).count();
+        Move {
+            partition: position,
+            bytes: partition.bytes * copies as u64,
+            replicas,
+        }
+    });
+    moves.collect()
 }

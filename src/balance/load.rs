@@ -1,10 +1,13 @@
 //! What each broker carries while a plan is made, and which replica goes where.
 
+mod needed;
+
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::BrokerId;
 
-use super::{Movable, Place, Room};
+use super::{Fill, Movable, Place, Room};
 
 /// Brokers whose disks differ by less than this, or by less than a fifth of what one has on
 /// average, exchange nothing.
@@ -14,6 +17,9 @@ const GAP_BYTES_MIN: u64 = 1 << 30;
 #[derive(Debug, Default)]
 struct Load {
     bytes: u64,
+    /// The part of `bytes` that the plan copies here. A replica that leaves frees nothing, because
+    /// it stays until its move has finished.
+    copied_bytes: u64,
     /// By size: a pair of log size and position.
     partitions: BTreeSet<(u64, usize)>,
 }
@@ -25,10 +31,15 @@ pub(super) struct Loads<'a> {
     partitions: &'a [Movable],
     replicas: Vec<Vec<BrokerId>>,
     by_broker: BTreeMap<BrokerId, Load>,
+    pub(super) fill: Fill,
 }
 
 impl<'a> Loads<'a> {
-    pub(super) fn new(places: &'a BTreeMap<BrokerId, Place>, partitions: &'a [Movable]) -> Self {
+    pub(super) fn new(
+        places: &'a BTreeMap<BrokerId, Place>,
+        partitions: &'a [Movable],
+        fill: Fill,
+    ) -> Self {
         let mut by_broker: BTreeMap<BrokerId, Load> = BTreeMap::new();
         for id in places.keys() {
             by_broker.entry(*id).or_default();
@@ -48,15 +59,8 @@ impl<'a> Loads<'a> {
             partitions,
             replicas: replicas.collect(),
             by_broker,
+            fill,
         }
-    }
-
-    /// How many brokers can have a replica of a partition.
-    pub(super) fn room_for(&self, position: usize) -> usize {
-        let can_have = |id: &&BrokerId| {
-            self.is_open(**id) || (self.stays(**id) && self.has_replica(position, **id))
-        };
-        self.places.keys().filter(can_have).count()
     }
 
     pub(super) fn into_replicas(self) -> Vec<Vec<BrokerId>> {
@@ -66,12 +70,6 @@ impl<'a> Loads<'a> {
     fn is_open(&self, id: BrokerId) -> bool {
         let place = self.places.get(&id);
         place.is_some_and(|place| place.room == Room::Open)
-    }
-
-    /// Whether a broker keeps its replicas. One that is gone for good is no place any more.
-    fn stays(&self, id: BrokerId) -> bool {
-        let place = self.places.get(&id);
-        place.is_some_and(|place| place.room != Room::Leaving)
     }
 
     fn rack(&self, id: BrokerId) -> Option<&str> {
@@ -102,72 +100,87 @@ impl<'a> Loads<'a> {
         replicas.is_some_and(|replicas| replicas.contains(&id))
     }
 
-    /// Gives a partition as many replicas as it should have, on brokers that stay. A replica that
-    /// has to go is replaced in its place, so that the preferred leader stays where it can.
-    pub(super) fn settle(&mut self, position: usize, factor: usize) {
-        let Some(replicas) = self.replicas.get(position).cloned() else {
-            return;
-        };
-        for leaving in replicas
-            .into_iter()
-            .filter(|id| !self.stays(*id))
-            .collect::<Vec<_>>()
-        {
-            let count = self.replicas.get(position).map_or(0, Vec::len);
-            let next = (count <= factor).then(|| self.best_broker(position, Some(leaving)));
-            match next.flatten() {
-                Some(next) => self.replace(position, leaving, next),
-                None => self.remove(position, leaving),
-            }
-        }
-        while let Some(replicas) = self.replicas.get(position)
-            && replicas.len() != factor
-        {
-            if replicas.len() < factor {
-                let Some(next) = self.best_broker(position, None) else {
-                    return;
-                };
-                self.add(position, next);
-            } else {
-                let Some(last) = self.most_dispensable(position) else {
-                    return;
-                };
-                self.remove(position, last);
-            }
-        }
+    fn replicas_of(&self, position: usize) -> &[BrokerId] {
+        self.replicas.get(position).map_or(&[], Vec::as_slice)
     }
 
-    /// The replica that a lower factor drops. The preferred leader stays, whatever it carries,
-    /// unless it is out of sync.
-    fn most_dispensable(&self, position: usize) -> Option<BrokerId> {
-        let replicas = self.replicas.get(position)?;
-        let out_of_sync = &self.partitions.get(position)?.out_of_sync;
-        replicas.iter().copied().max_by_key(|id| {
-            let is_behind = out_of_sync.contains(id);
-            let cannot_catch_up = is_behind && !self.is_open(*id);
-            let is_follower = replicas.first() != Some(id);
-            let neighbours = self.rack_neighbours(position, *id, None);
-            let load = (self.count(*id), self.bytes(*id));
+    fn is_unusable(&self, position: usize, id: BrokerId) -> bool {
+        let partition = self.partitions.get(position);
+        partition.is_some_and(|it| it.unusable.contains(&id))
+    }
+
+    /// Whether the broker had no replica of the partition before the plan.
+    fn needs_copy(&self, position: usize, id: BrokerId) -> bool {
+        let partition = self.partitions.get(position);
+        partition.is_some_and(|it| !it.replicas.contains(&id))
+    }
+
+    fn fits(&self, position: usize, id: BrokerId) -> bool {
+        self.fits_within(position, id, self.fill)
+    }
+
+    fn fits_within(&self, position: usize, id: BrokerId, fill: Fill) -> bool {
+        let Some((place, load)) = self.places.get(&id).zip(self.by_broker.get(&id)) else {
+            return false;
+        };
+        let bytes = self.size(position);
+        !self.needs_copy(position, id) || place.space.fits(bytes, load.copied_bytes, fill)
+    }
+
+    /// The brokers that could take another replica of a partition if they had the space.
+    fn candidates(&self, position: usize) -> impl Iterator<Item = BrokerId> {
+        self.places.keys().copied().filter(move |id| {
+            self.is_open(*id)
+                && !self.has_replica(position, *id)
+                && !self.is_unusable(position, *id)
+        })
+    }
+
+    /// The candidate for another replica: with enough space, in a rack that has none of the
+    /// partition, with the fewest replicas and bytes.
+    fn best_broker(
+        &self,
+        position: usize,
+        candidates: impl Iterator<Item = BrokerId>,
+        instead_of: Option<BrokerId>,
+    ) -> Option<BrokerId> {
+        let roomy = candidates.filter(|id| self.fits(position, *id));
+        roomy.min_by_key(|id| {
+            let neighbours = self.rack_neighbours(position, *id, instead_of);
+            let may_fill_a_disk = !self.fits_within(position, *id, Fill::Balancing(100));
             (
-                cannot_catch_up,
-                is_behind,
-                is_follower,
                 neighbours,
-                load,
+                may_fill_a_disk,
+                self.count(*id),
+                self.bytes(*id),
                 *id,
             )
         })
     }
 
-    /// The broker for another replica: in a rack that has none of the partition, with the fewest
-    /// replicas and bytes.
-    fn best_broker(&self, position: usize, instead_of: Option<BrokerId>) -> Option<BrokerId> {
-        let open = self.places.keys().copied().filter(|id| self.is_open(*id));
-        let free = open.filter(|id| !self.has_replica(position, *id));
-        free.min_by_key(|id| {
-            let neighbours = self.rack_neighbours(position, *id, instead_of);
-            (neighbours, self.count(*id), self.bytes(*id), *id)
-        })
+    /// Compares how many other replicas share the rack of `to`, and that of `from`.
+    fn crowding(&self, position: usize, from: BrokerId, to: BrokerId) -> std::cmp::Ordering {
+        let before = self.rack_neighbours(position, from, None);
+        self.rack_neighbours(position, to, Some(from)).cmp(&before)
+    }
+
+    /// Moves one replica out of a partition's most crowded rack; `false` if no other rack is better.
+    pub(super) fn relieve_rack(&mut self, position: usize) -> bool {
+        let neighbours = |id: &BrokerId| self.rack_neighbours(position, *id, None);
+        let replicas = self.replicas_of(position).iter().copied();
+        let crowded = replicas.filter(|id| neighbours(id) > 0);
+        let from =
+            crowded.max_by_key(|id| (neighbours(id), Reverse(self.is_open(*id)), self.count(*id)));
+        let Some(from) = from else {
+            return false;
+        };
+        let candidates = self.candidates(position);
+        let better = candidates.filter(|to| self.crowding(position, from, *to).is_lt());
+        let Some(to) = self.best_broker(position, better, Some(from)) else {
+            return false;
+        };
+        self.replace(position, from, to);
+        true
     }
 
     /// Moves one replica from a broker that has more to one that has fewer; `false` if nothing gets
@@ -252,12 +265,13 @@ impl<'a> Loads<'a> {
         below.or_else(above).map(|(_, position)| *position)
     }
 
-    /// Whether a replica can go from one broker to the other, and its partition is in as many racks
-    /// then.
+    /// Whether a replica can go from one broker to the other: it fits, and its partition is in as
+    /// many racks then.
     fn can_move(&self, position: usize, from: BrokerId, to: BrokerId) -> bool {
         !self.has_replica(position, to)
-            && self.rack_neighbours(position, to, Some(from))
-                <= self.rack_neighbours(position, from, None)
+            && self.crowding(position, from, to).is_le()
+            && !self.is_unusable(position, to)
+            && self.fits(position, to)
     }
 
     fn size(&self, position: usize) -> u64 {
@@ -266,15 +280,23 @@ impl<'a> Loads<'a> {
 
     fn add_load(&mut self, position: usize, id: BrokerId) {
         let bytes = self.size(position);
+        let is_copied = self.needs_copy(position, id);
         let load = self.by_broker.entry(id).or_default();
         load.bytes += bytes;
+        if is_copied {
+            load.copied_bytes += bytes;
+        }
         load.partitions.insert((bytes, position));
     }
 
     fn remove_load(&mut self, position: usize, id: BrokerId) {
         let bytes = self.size(position);
+        let was_copied = self.needs_copy(position, id);
         let load = self.by_broker.entry(id).or_default();
         load.bytes = load.bytes.saturating_sub(bytes);
+        if was_copied {
+            load.copied_bytes = load.copied_bytes.saturating_sub(bytes);
+        }
         load.partitions.remove(&(bytes, position));
     }
 

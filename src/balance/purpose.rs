@@ -9,11 +9,18 @@ pub struct Standing {
     pub replicas: BTreeMap<i32, usize>,
     /// The brokers that are being decommissioned.
     pub leaving: BTreeSet<i32>,
+    /// The rack of each broker that has one.
+    pub racks: BTreeMap<i32, String>,
 }
 
 impl Standing {
     /// What a move between these lists of replicas achieves, if the numbers of replicas show it.
     pub fn purpose(&self, from: &[i32], to: &[i32]) -> Option<String> {
+        self.purpose_beside(from, to, &[])
+    }
+
+    /// Like [`Self::purpose`], for a partition whose replicas on these brokers are `offline`.
+    pub fn purpose_beside(&self, from: &[i32], to: &[i32], offline: &[i32]) -> Option<String> {
         let count = |id: &i32| self.replicas.get(id).copied().unwrap_or(0);
         let removed = from.iter().filter(|id| !to.contains(id));
         let added = to.iter().filter(|id| !from.contains(id));
@@ -22,6 +29,16 @@ impl Standing {
         }
         if from.len() != to.len() {
             return Some(format!("replication factor {} to {}", from.len(), to.len()));
+        }
+        if let Some(id) = removed.clone().find(|id| offline.contains(id)) {
+            return Some(format!("replaces the offline replica on broker {id}"));
+        }
+        let rack_count = |ids: &[i32]| {
+            let racks = ids.iter().filter_map(|id| self.racks.get(id));
+            racks.collect::<BTreeSet<_>>().len()
+        };
+        if rack_count(to) > rack_count(from) {
+            return Some("spreads the replicas over more racks".to_owned());
         }
         let giver = removed.max_by_key(|id| count(id));
         let Some((giver, taker)) = giver.zip(added.min_by_key(|id| count(id))) else {
@@ -43,6 +60,9 @@ mod tests {
         let standing = Standing {
             replicas: [(1, 9), (2, 8), (3, 9)].into(),
             leaving: [3].into(),
+            racks: [(5, "a"), (6, "a"), (7, "b")]
+                .map(|(id, rack)| (id, rack.to_owned()))
+                .into(),
         };
         let purpose = |from: &[i32], to: &[i32]| standing.purpose(from, to).unwrap_or_default();
         assert_eq!(
@@ -56,5 +76,13 @@ mod tests {
             "broker 1 has 9 replicas, broker 4 has 0"
         );
         assert_eq!(purpose(&[1], &[2]), "");
+        assert_eq!(
+            purpose(&[5, 6], &[5, 7]),
+            "spreads the replicas over more racks"
+        );
+        assert_eq!(
+            standing.purpose_beside(&[1], &[2], &[1]).unwrap(),
+            "replaces the offline replica on broker 1"
+        );
     }
 }

@@ -5,7 +5,9 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn ids(raw: &[i32]) -> Vec<BrokerId> {
+mod racks;
+
+pub(crate) fn ids(raw: &[i32]) -> Vec<BrokerId> {
     raw.iter()
         .filter_map(|id| BrokerId::from_wire(*id))
         .collect()
@@ -18,7 +20,7 @@ fn places(count: i32, racks: &[&str]) -> BTreeMap<BrokerId, Place> {
     let racks = racks.chain(std::iter::repeat(None));
     let places = racks.map(|rack| Place {
         rack,
-        room: Room::Open,
+        ..Place::default()
     });
     ids.into_iter().zip(places).collect()
 }
@@ -30,6 +32,7 @@ fn partition(replicas: &[i32], bytes: u64) -> Movable {
         bytes,
         factor: replicas.len(),
         out_of_sync: Vec::new(),
+        unusable: Vec::new(),
     }
 }
 
@@ -302,6 +305,7 @@ fn a_large_log_is_not_copied_for_a_small_gain() {
     let partitions =
         [(1, 100 << 30), (1, 11 << 20), (2, 12 << 20), (2, 10 << 20)].map(|(on, bytes)| Movable {
             out_of_sync: Vec::new(),
+            unusable: Vec::new(),
             topic: 0,
             replicas: vec![id(on)],
             bytes,

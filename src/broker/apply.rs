@@ -132,6 +132,8 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
         if is_other_level || changes_broker_config(broker.id, &delta) {
             cordon::apply_cordoned_dirs_setting(broker, &image);
         }
+        let heals = ottla_config::healing::wait(&broker.config.values, &image).is_some();
+        broker.follower_throttle.pace_healing(heals);
         apply(broker.here(), &delta, &image);
         periodic_work::watch_handovers(broker, &delta);
         if changes_broker_config(broker.id, &delta) {

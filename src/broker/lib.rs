@@ -39,6 +39,7 @@ mod long_requests;
 pub mod members;
 pub mod metrics;
 pub mod mirrors;
+mod outages;
 mod own_loggers;
 mod partitions;
 pub mod pauses;
@@ -176,6 +177,8 @@ pub struct Broker {
     lost_ranges: repair::LostRanges,
     scrubber: scrub::Scrubber,
     problem_checks: Mutex<problems::ProblemCheckState>,
+    stray_sizes: problems::strays::StraySizes,
+    outages: Mutex<outages::Cached>,
     /// The problem to report for each internal topic whose creation has failed.
     missing_topics: Mutex<BTreeMap<&'static str, Problem>>,
 }
@@ -214,6 +217,8 @@ impl Broker {
             schemas: registry::SchemaRegistryState::new(config.node_id, replicas.clone()),
             problem_checks: problems::ProblemCheckState::new(&replicas.counters().problems),
             missing_topics: Mutex::default(),
+            stray_sizes: problems::strays::StraySizes::default(),
+            outages: Mutex::default(),
             id: config.node_id,
             security,
             quotas: Quotas::new(config.quota),

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use ottla_metadata::image::Assignments;
-use ottla_metadata::node::Seat;
 use ottla_metadata::{BrokerId, MetadataImage};
 use ottla_raft::members::are_voters_chosen;
 use ottla_raft::members::is_vote_due;
@@ -21,6 +19,20 @@ pub(crate) fn voters_and_observers(quorum: &Metrics) -> impl Iterator<Item = (Br
     let members = quorum.voters.iter().chain(&quorum.observers);
     members
         .filter_map(|(node, member)| Some((BrokerId::from_wire(node.0.try_into().ok()?)?, member)))
+}
+
+pub(crate) fn voters(quorum: &Metrics) -> Vec<BrokerId> {
+    let voters = voters_and_observers(quorum).take(quorum.voters.len());
+    voters.map(|(id, _)| id).collect()
+}
+
+/// Whether a member is this node, or has recently answered this node as its leader.
+pub(crate) fn has_answered(quorum: &Metrics, id: BrokerId) -> bool {
+    let since = quorum
+        .replicas
+        .get(&node_id(id))
+        .and_then(|it| it.since_answer);
+    node_id(id) == quorum.node || since.is_some_and(|since| since < CONTROLLER_LIVENESS_TIMEOUT)
 }
 
 /// Converts a broker id to its Raft node id, which is the same number.
@@ -41,13 +53,6 @@ pub(crate) fn quorum_endpoint(member: &Member) -> Option<(String, u16)> {
 /// Only the Raft leader knows which controller-only nodes are running. Any other node considers
 /// only itself and the unfenced brokers.
 pub fn awaited_voters(quorum: &Metrics, image: &MetadataImage) -> Vec<BrokerId> {
-    let has_answered = |id| {
-        let since = quorum
-            .replicas
-            .get(&node_id(id))
-            .and_then(|it| it.since_answer);
-        node_id(id) == quorum.node || since.is_some_and(|since| since < CONTROLLER_LIVENESS_TIMEOUT)
-    };
     let votes = |id| {
         quorum
             .voter_sets
@@ -57,21 +62,17 @@ pub fn awaited_voters(quorum: &Metrics, image: &MetadataImage) -> Vec<BrokerId> 
     let brokers = image.brokers().iter().filter(|one| !one.is_fenced);
     let others = image
         .nodes()
-        .filter(|(id, node)| !node.is_broker && has_answered(*id));
+        .filter(|(id, node)| !node.is_broker && has_answered(quorum, *id));
     let running = brokers.map(|one| one.id).chain(others.map(|(id, _)| id));
     let mut awaited = Vec::new();
     let mut peers = Vec::new();
-    for id in running.filter(|id| !votes(*id) && image.assignments(*id) != Assignments::Nothing) {
+    for id in running.filter(|id| !votes(*id) && image.may_vote(*id)) {
         let node = image.node(id).cloned().unwrap_or_default();
-        if !node.is_controller || node.seat == Seat::Withdrawn {
-            continue;
-        }
         let is_being_added = quorum
             .voter_sets
             .last()
             .is_some_and(|set| set.contains(&node_id(id)));
-        if is_being_added || node.seat == Seat::Promised || quorum.voters.len() < DESIRED_VOTERS_MIN
-        {
+        if is_being_added || node.seat.is_promised() || quorum.voters.len() < DESIRED_VOTERS_MIN {
             awaited.push(id);
         } else if !node.has_joined {
             peers.push(id);

@@ -9,15 +9,17 @@ mod cleanup;
 mod cluster;
 mod node;
 pub(crate) mod settings;
+pub(crate) mod strays;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use ottla_metadata::{ImageVersion, schemas};
+use ottla_controller::survival;
+use ottla_metadata::{BrokerId, ImageVersion, schemas};
 use ottla_platform::sync::Mutex;
 use ottla_telemetry::problems::{Code, Listing, Problem, Problems, Reporter};
 
-use crate::members::node_id;
+use crate::members::{node_id, voters};
 use crate::{Broker, registry, share};
 
 const PROBLEM_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -27,12 +29,12 @@ const PROBLEM_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct ProblemCheckState {
     state_reporter: Reporter,
     /// Reports the problems that are derived from the metadata. Searching for them is expensive, so
-    /// the search is repeated only when the metadata change, or when this node becomes or stops
-    /// being the controller (see `last_checked`).
+    /// the search is repeated only when the metadata or the voters change, or when this node
+    /// becomes or stops being the controller (see `last_checked`).
     metadata_reporter: Reporter,
-    /// The metadata version at the last check for problems, and whether this node was the
-    /// controller at that check.
-    last_checked: Option<(ImageVersion, bool)>,
+    /// The metadata version and the voters at the last check for problems, and whether this node
+    /// was the controller at that check.
+    last_checked: Option<(ImageVersion, Vec<BrokerId>, bool)>,
 }
 
 impl ProblemCheckState {
@@ -53,17 +55,24 @@ impl Broker {
         let mut checks = self.problem_checks.lock();
         let image = self.metadata.image();
         let is_controller = self.confirmed_quorum_leader() == Some(node_id(self.id));
-        let last_checked = Some((image.version(), is_controller));
-        if std::mem::replace(&mut checks.last_checked, last_checked) != last_checked {
+        let voters = voters(&self.admin.quorum.metrics());
+        let last_checked = Some((image.version(), voters.clone(), is_controller));
+        if checks.last_checked != last_checked {
+            checks.last_checked = last_checked;
             let mut derived = settings::node_setting_problems(self, &image);
             derived.extend(node::offline_replicas_problem(self, &image));
             derived.extend(share::problems::dead_letter_config_problems(self, &image));
             if is_controller {
                 derived.extend(cluster::metadata_problems(&image));
+                derived.extend(survival::problems(&self.config.values, &image, &voters));
                 derived.extend(registry::schema_validation_problem(self, &image));
                 derived.extend(settings::cluster_setting_problems(self, &image, |_| true));
             }
             checks.metadata_reporter.replace(derived, Vec::new());
+        }
+        if is_controller {
+            let survey = self.admin.controller.survey();
+            found.extend(survey.problems(&self.config.values, &image));
         }
         // Check for a running log recovery before checking for damage. Otherwise a recovery could
         // find damage and finish between the checks, and the node would appear healthy.

@@ -11,6 +11,7 @@ pub(super) mod init;
 mod read_only;
 pub mod restore;
 mod status;
+mod survival;
 pub(crate) mod upgrade;
 mod view;
 

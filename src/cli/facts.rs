@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{Answer, Client, told};
 use ottla_platform::collect::CollectTree as _;
-use ottla_telemetry::facts::{FACTS_RESOURCE, RELEASE};
+use ottla_telemetry::facts::{FACTS_RESOURCE, POSITIONS, Position, RELEASE};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use serde::de::DeserializeOwned;
@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 /// A broker that hangs delays a list of brokers by no more than this.
-const RELEASE_WITHIN: Duration = Duration::from_secs(2);
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 /// The request for one resource of a node's facts.
 pub(crate) fn request(name: &str) -> DescribeConfigsRequest<'_> {
@@ -42,13 +42,27 @@ pub(crate) fn read<T: DeserializeOwned>(answer: &Answer<DescribeConfigsRequest<'
 
 /// Returns the release of each of these brokers that reports one.
 pub(crate) async fn releases(client: &Client, brokers: &[i32]) -> BTreeMap<i32, String> {
+    of_each(client, brokers, RELEASE).await
+}
+
+/// The racks of all nodes, and whether they may vote. `None` if the cluster does not report that.
+pub(crate) async fn positions(client: &mut Client) -> Option<Vec<Position>> {
+    read(&client.call_any(&request(POSITIONS)).await.ok()?).ok()
+}
+
+/// Returns one resource from each of these brokers that reports it.
+pub(crate) async fn of_each<T: DeserializeOwned + Send + 'static>(
+    client: &Client,
+    brokers: &[i32],
+    name: &'static str,
+) -> BTreeMap<i32, T> {
     let mut calls = JoinSet::new();
     for &id in brokers {
         let Ok(link) = client.broker(id) else {
             continue;
         };
         calls.spawn(async move {
-            let answer = timeout(RELEASE_WITHIN, link.call(&request(RELEASE)))
+            let answer = timeout(ANSWER_WITHIN, link.call(&request(name)))
                 .await
                 .ok()?
                 .ok()?;

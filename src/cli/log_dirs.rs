@@ -4,11 +4,14 @@
 use std::collections::BTreeMap;
 
 use ottla_client::Client;
+use ottla_telemetry::facts::{Directory, STORAGE, Storage};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_log_dirs::{
     DescribableLogDirTopic, DescribeLogDirsRequest, DescribeLogDirsResult,
 };
 use tokio::task::JoinSet;
+
+use crate::facts;
 
 /// Bytes by topic and partition, and by broker.
 pub(super) type Sizes = BTreeMap<(String, i32), BTreeMap<i32, u64>>;
@@ -26,6 +29,21 @@ pub(super) struct LogDir {
     pub(super) logs: BTreeMap<(String, i32), u64>,
     /// The same for unfinished copies of logs that move here from another directory of the broker.
     pub(super) futures: BTreeMap<(String, i32), u64>,
+    /// Only [`query_with_facts`] fills this in. Kafka and older releases do not report it.
+    pub(super) facts: Option<Directory>,
+}
+
+/// Like [`query`] for all partitions, and adds what only ottla reports about each directory.
+pub(super) async fn query_with_facts(client: &Client, brokers: &[i32]) -> Vec<LogDir> {
+    let mut dirs = query(client, brokers, None).await;
+    let mut answering: Vec<_> = dirs.iter().map(|dir| dir.broker).collect();
+    answering.dedup();
+    let reports = facts::of_each::<Storage>(client, &answering, STORAGE).await;
+    for dir in &mut dirs {
+        let report = reports.get(&dir.broker);
+        dir.facts = report.and_then(|it| it.directories.get(&dir.path)).copied();
+    }
+    dirs
 }
 
 /// Asks these brokers about the given partitions, or about all. A broker that does not respond is

@@ -76,6 +76,26 @@ impl Reported {
     }
 }
 
+/// The controller's problems with this code. The list is empty if the controller does not answer.
+pub(crate) async fn of_controller(client: &mut Client, code: Code) -> Vec<Problem> {
+    let Ok(quorum) = crate::quorum::query(client).await else {
+        return Vec::new();
+    };
+    let Ok(cluster) = client.cluster().await else {
+        return Vec::new();
+    };
+    let live = cluster
+        .brokers
+        .iter()
+        .filter(|it| !it.is_fenced)
+        .map(|it| it.id);
+    let asked = live.max_by_key(|id| Some(*id) == quorum.leader());
+    let reported = Reported::query(client, asked.as_slice(), asked != quorum.leader()).await;
+    let mut problems = reported.listing.problems;
+    problems.retain(|it| it.known_code() == Some(code));
+    problems
+}
+
 /// The inner error is the reason why a broker that responded sent no list.
 async fn query_listing(
     link: &Link,

@@ -211,16 +211,26 @@ impl Quorum {
     /// The voters that are not brokers and are down or far behind. Nothing else shows that, because
     /// only brokers are fenced.
     pub(super) fn absent_controllers(&self) -> Vec<i32> {
-        let leader = self.members.iter().find(|one| one.role == LEADER);
-        let limit = leader
-            .and_then(|it| it.last_fetch_ms)
-            .map(|now| now - SILENT_AFTER_MS);
         let silent = self.members.iter().filter(|one| {
             one.role == VOTER
                 && one.is_only_controller()
-                && (one.last_fetch_ms < limit || one.lag.is_none_or(|lag| lag > LAG_MAX))
+                && (self.is_silent(one) || one.lag.is_none_or(|lag| lag > LAG_MAX))
         });
         silent.map(|one| one.id).collect()
+    }
+
+    pub(super) fn answering_voters(&self) -> Vec<i32> {
+        let voters = self.members.iter().filter(|one| one.role != OBSERVER);
+        voters
+            .filter(|one| !self.is_silent(one))
+            .map(|one| one.id)
+            .collect()
+    }
+
+    fn is_silent(&self, member: &Member) -> bool {
+        let leader = self.members.iter().find(|one| one.role == LEADER);
+        let now = leader.and_then(|it| it.last_fetch_ms);
+        member.last_fetch_ms < now.map(|now| now - SILENT_AFTER_MS)
     }
 
     fn add_roles(&mut self, described: DescribeNodesResponse) {

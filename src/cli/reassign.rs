@@ -9,6 +9,7 @@ mod apply;
 mod auto;
 mod cancel;
 mod check;
+mod departure;
 mod directories;
 mod factor;
 mod layout;
@@ -18,19 +19,23 @@ mod plan;
 mod plan_file;
 mod polling;
 mod release;
+mod retarget;
 mod status;
 mod throttle;
 mod verify;
+mod weakening;
 
 use std::time::Duration;
 
 use anyhow::Result;
 use ottla_client::{Client, Metadata};
+use ottla_telemetry::problems::Code;
 
 pub(super) use self::apply::Moving;
+pub(super) use self::departure::plan_without;
 pub(super) use self::factor::with_factor;
+pub(super) use self::layout::broker_ids;
 pub(super) use self::moves::target_sizes;
-pub(super) use self::plan::without as plan_without;
 pub(super) use self::polling::Polling;
 pub(super) use self::release::{
     Finished, forgotten as forgotten_throttles, release as unthrottle, wholly_throttled,
@@ -50,6 +55,10 @@ pub(super) enum Command {
     /// Check the progress of a plan, and remove its throttle if it is complete
     Verify(verify::Options),
     /// Cancel reassignments, so that partitions keep their original replicas
+    #[command(
+        after_help = "A move that takes a replica off a decommissioned or dead broker, and whose target is down or full, \
+        gets another target instead."
+    )]
     Cancel(cancel::Options),
     /// Set or remove the rate limit of the reassignments in progress
     Throttle(throttle::Options),
@@ -60,11 +69,21 @@ pub(super) enum Command {
 /// Summarizes the moves in progress in one line.
 pub(super) async fn progress(client: &mut Client) -> Result<String> {
     let status = status::Status::query(client, None).await?;
-    Ok(if status.is_empty() {
-        "waiting for the controller".to_owned()
-    } else {
-        status.line()
-    })
+    if !status.is_empty() {
+        return Ok(status.line());
+    }
+    let obstacles = obstacles(client).await;
+    Ok(obstacles.unwrap_or_else(|| "waiting for the controller".to_owned()))
+}
+
+/// What holds the controller's moves back, and the cure.
+async fn obstacles(client: &mut Client) -> Option<String> {
+    let problems = crate::problems::of_controller(client, Code::MoveBlocked).await;
+    let lines: Vec<_> = problems
+        .iter()
+        .map(|it| format!("{}: {}", it.message, it.cure))
+        .collect();
+    (!lines.is_empty()).then(|| crate::output::printable(&lines.join("; ")))
 }
 
 /// Fills in the replicas that moves are adding, if a partition with a leader seems to be

@@ -51,6 +51,7 @@ const SETTINGS: &[(&str, Scope, Safest)] = &[
     (broker_keys::AUTO_CREATE_TOPICS_ENABLE.name, Scope::Brokers, Safest::Own),
     (remote_keys::BACKUP_ENABLE.name, Scope::Brokers, Safest::Own),
     (remote_keys::BACKUP_RETENTION_MS.name, Scope::Brokers, Safest::Largest),
+    (broker_keys::BALANCE_REPAIR_AFTER_MS.name, Scope::Given, Safest::Largest),
     (broker_keys::BROKER_SESSION_TIMEOUT_MS.name, Scope::Given, Safest::Own),
     (broker_keys::BROKER_SIDELINE_ENABLE.name, Scope::Given, Safest::Off),
     (broker_keys::DEFAULT_REPLICATION_FACTOR.name, Scope::Controllers, Safest::Own),
@@ -338,6 +339,15 @@ pub struct Difference<'a> {
 }
 
 impl Difference<'_> {
+    /// The nodes that lack the most common value, or all nodes if the values are equally common.
+    pub fn deviating(&self) -> impl Iterator<Item = BrokerId> {
+        let most = self.values.last().map(|(_, nodes)| nodes.len());
+        let is_tie = self.values.first().map(|(_, nodes)| nodes.len()) == most;
+        let groups = self.values.iter().map(|(_, nodes)| nodes);
+        let deviating = groups.filter(move |nodes| is_tie || Some(nodes.len()) < most);
+        deviating.flatten().copied()
+    }
+
     /// Whether only the nodes that hold a partition's replicas decide its value.
     pub fn is_by_partition(&self) -> bool {
         deleting_defaults().any(|(name, _)| name == self.name)

@@ -73,6 +73,10 @@ keys! {
     pub BALANCE_ENABLE = key("balance.enable", Kind::Boolean).default("false").dynamic()
         .doc("Whether the controller spreads replicas, their bytes and preferred leaders evenly over the brokers, a few \
               partitions at a time.");
+    pub(crate) BALANCE_REPAIR_AFTER_MS = key("balance.repair.after.ms", Kind::Long)
+        .default("1800000").valid(Valid::BetweenOr(1000, i64::MAX, -1)).dynamic()
+        .doc("How long a broker may be down, or a data directory failed, before the controller replaces its replicas; -1 turns \
+              this healing off. It needs feature level 27, and the upgrade to that level sets it to -1 unless it has a value.");
     pub(crate) BROKER_ASSIGNMENTS = key(ASSIGNMENTS, Kind::String).default("all").valid(Valid::OneOf(Assignments::VALUES)).dynamic()
         .doc("What the controller may assign to this broker: `all`, `replicas` (it leads only where no other broker can), or \
               `none`. `ottla broker drain`, `decommission` and `recommission` set it.");

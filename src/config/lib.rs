@@ -22,6 +22,7 @@ pub mod describe;
 pub mod file;
 pub mod group;
 pub mod group_keys;
+pub mod healing;
 mod http;
 pub mod http_produce;
 mod ineffective;

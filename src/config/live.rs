@@ -279,7 +279,7 @@ mod tests {
                 // The HTTP listener reads it for each request.
                 || key.name == crate::http_produce::KEY
                 // The controller reads these for each decision.
-                || [ASSIGNMENTS, "balance.enable", crate::agreement::SIDELINE_ENABLE].contains(&key.name);
+                || [ASSIGNMENTS, "balance.enable", crate::healing::KEY, crate::agreement::SIDELINE_ENABLE].contains(&key.name);
             assert!(
                 !is_dynamic || is_read_again,
                 "{} is read at a start only",

@@ -109,7 +109,7 @@ pub enum Command {
     AlterQuotas(AlterQuotas),
     /// Elect preferred leaders and start automatic reassignments, for example to empty a broker
     /// that is being decommissioned. Replicas are also spread evenly over the brokers, but only if
-    /// the log sizes are given. The controller issues this command itself.
+    /// the log sizes are given. This is `MoveReplicas` with no other facts, and then `BalanceLeaders`.
     Balance(Option<LogSizes>),
     /// Give a broker a block of producer ids.
     AllocateProducerIds {
@@ -126,6 +126,11 @@ pub enum Command {
     /// Remove the replication throttles of reassignments that have ended. The controller issues
     /// this command itself.
     EndThrottles,
+    /// Start the automatic reassignments that are due: of decommissions, healing and balancing.
+    MoveReplicas(std::sync::Arc<crate::survey::Survey>),
+    /// Add replicas to growing internal topics, and elect preferred leaders. The controller issues
+    /// this command itself.
+    BalanceLeaders,
 }
 
 impl Command {
@@ -154,6 +159,8 @@ impl Command {
             | Self::ElectReplica(_)
             | Self::AlterReassignments(_)
             | Self::Balance(_)
+            | Self::MoveReplicas(_)
+            | Self::BalanceLeaders
             | Self::ReturnLeaders(_)
             | Self::EndThrottles
             | Self::UpdateFeatures(_)
@@ -218,7 +225,7 @@ pub enum Outcome {
     AlterCredentials(Vec<Result<(), SecurityError>>),
     /// The result of [`Command::AlterQuotas`].
     AlterQuotas(Result<(), SecurityError>),
-    /// The result of [`Command::Balance`], [`Command::ReturnLeaders`] and
+    /// The result of [`Command::Balance`] and its two parts, and of [`Command::ReturnLeaders`] and
     /// [`Command::EndThrottles`].
     Balance,
     /// The result of [`Command::AllocateProducerIds`].

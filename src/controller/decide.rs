@@ -33,7 +33,7 @@ pub(crate) mod recovery;
 mod remote;
 mod schemas;
 mod security;
-mod spread;
+pub(crate) mod spread;
 pub(crate) mod throttles;
 mod topics;
 
@@ -53,7 +53,8 @@ use ottla_metadata::{ImageVersion, MetadataImage, PartitionImage, TopicImage};
 use ottla_storage::LogId;
 
 use crate::Sessions;
-use crate::command::{Command, Outcome};
+use crate::command::{Command, LogSizes, Outcome};
+use crate::survey::{Disks, Survey};
 
 pub use draw::Draw;
 pub use features::update as update_features;
@@ -293,8 +294,13 @@ pub fn decide(
             security::alter_quotas(image, command).map(Outcome::AlterQuotas)
         }
         Command::Balance(sizes) => {
-            elections::run_periodic_balancing(settings, image, sizes.as_ref())
-                .map(|()| Outcome::Balance)
+            balance(settings, image, sizes.as_ref()).map(|()| Outcome::Balance)
+        }
+        Command::MoveReplicas(survey) => {
+            spread::start_automatic_moves(settings, image, survey).map(|()| Outcome::Balance)
+        }
+        Command::BalanceLeaders => {
+            elections::run_periodic_balancing(settings, image).map(|()| Outcome::Balance)
         }
         Command::ReturnLeaders(broker) => {
             elections::elect_broker_as_preferred_leader(settings, image, *broker)
@@ -330,6 +336,19 @@ pub fn decide(
         Command::AllocateProducerIds { broker, epoch } => {
             producer_ids::allocate_block(image, *broker, *epoch).map(Outcome::AllocateProducerIds)
         }
+    }
+}
+
+fn balance(settings: &Settings, image: &MetadataImage, sizes: Option<&LogSizes>) -> Decision<()> {
+    let survey = Survey {
+        disks: sizes.map(|it| Disks::of_sizes(image, it.clone()).into()),
+        ..Survey::default()
+    };
+    let moves = spread::start_automatic_moves(settings, image, &survey);
+    if moves.is_last {
+        elections::run_periodic_balancing(settings, image)
+    } else {
+        moves
     }
 }
 

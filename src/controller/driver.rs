@@ -91,9 +91,8 @@ pub struct Driver<Q, P> {
     /// The image version and log sizes that the last balancing used. The driver skips balancing
     /// while both are unchanged.
     last_balance_inputs: Option<(ImageVersion, Option<LogSizes>)>,
-    /// The last logged reason why replicas cannot be moved off brokers that are being
-    /// decommissioned.
-    decommission_error: Option<String>,
+    /// Whether the balancing check also starts automatic reassignments.
+    moves_replicas: bool,
     delayed_commands: DelayedCommandTimers,
     counters: Arc<Counters>,
     log_sizes: Receiver<Option<LogSizes>>,
@@ -125,7 +124,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             observed_version: None,
             next_balance_at: MonoMillis::ZERO,
             last_balance_inputs: None,
-            decommission_error: None,
+            moves_replicas: true,
             delayed_commands: DelayedCommandTimers::default(),
             counters: Arc::default(),
             log_sizes: tokio::sync::watch::channel(None).1,
@@ -136,6 +135,13 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     #[must_use]
     pub fn with_sizes(mut self, sizes: Receiver<Option<LogSizes>>) -> Self {
         self.log_sizes = sizes;
+        self
+    }
+
+    /// Leaves automatic reassignments to a task that sends [`Command::MoveReplicas`].
+    #[must_use]
+    pub const fn without_moves(mut self) -> Self {
+        self.moves_replicas = false;
         self
     }
 
@@ -234,7 +240,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             let taken: Vec<Request> = self.waiting.drain(..count).collect();
             match result {
                 Ok(Applied::Done(_)) => {
-                    return self.on_commands_applied(&image, taken, group).await;
+                    return self.on_commands_applied(&image, taken, group);
                 }
                 // The metadata changed after these commands were decided, so their entry was
                 // rejected. Decide them again on the new image.
@@ -272,7 +278,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             let (mut group, alone) = self.decide_command_group(&image, [request].into()).await;
             let alone = Vec::from(alone);
             match self.commit_command_group(&image, &mut group).await {
-                Ok(Applied::Done(_)) => self.on_commands_applied(&image, alone, group).await,
+                Ok(Applied::Done(_)) => self.on_commands_applied(&image, alone, group),
                 Ok(Applied::Stale) => self.requeue_at_front(alone),
                 Ok(Applied::Invalid) => fail_requests(alone, ControllerError::Internal),
                 Err(error) => fail_requests(alone, error),
@@ -311,14 +317,13 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     /// Runs after the records of `requests` were applied to `image`. Logs the effects, updates
     /// timers, and answers the finished commands.
-    async fn on_commands_applied(
+    fn on_commands_applied(
         &mut self,
         image: &Arc<MetadataImage>,
         requests: Vec<Request>,
         group: DecidedGroup,
     ) {
         let now = clock::mono();
-        let mut is_balanced = false;
         for (request, each) in requests.iter().zip(&group.effects) {
             self.report_effects(&request.command, each);
             self.reschedule_balancing(&request.command);
@@ -327,15 +332,14 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 .extend_for_request(now, &request.command);
             self.delayed_commands
                 .postpone_throttle_removal(now, image, &request.command);
-            if let Command::Balance(sizes) = &request.command {
-                self.last_balance_inputs = Some((image.version(), sizes.clone()));
-                is_balanced = true;
-            }
+            let sizes = match &request.command {
+                Command::Balance(sizes) => sizes.clone(),
+                Command::BalanceLeaders => None,
+                _ => continue,
+            };
+            self.last_balance_inputs = Some((image.version(), sizes));
         }
         self.settle_requests(requests, group.decisions);
-        if is_balanced {
-            self.warn_if_decommission_is_blocked(image).await;
-        }
     }
 
     /// Commits the records of a group of commands, and waits until they are applied. Only then may

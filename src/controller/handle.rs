@@ -1,10 +1,12 @@
 //! The handle through which the rest of the node sends commands to the controller.
 
+use std::sync::Arc;
+
 use ottla_metadata::acl::{Acl, AclFilter};
 use ottla_metadata::{BrokerEpoch, BrokerId};
 use ottla_storage::ids::LeaderEpoch;
 use ottla_storage::time::WallMillis;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::command::{
     AllocateError, AlterConfigs, AlterConfigsError, AlterCredentials, AlterKeptTopics, AlterNodes,
@@ -16,6 +18,7 @@ use crate::command::{
     RegisterError, RemoteError, ReportDirectories, SecurityError, TopicElections, UpdateFeatures,
     UpdateMirror,
 };
+use crate::survey::Survey;
 use crate::{Command, Outcome};
 
 /// The capacity of each of the controller's queues. A full command queue applies backpressure to
@@ -112,6 +115,7 @@ pub struct ControllerHandle {
     suspects: mpsc::Sender<SuspectedBroker>,
     urgent: mpsc::Sender<Request>,
     bulk: mpsc::Sender<Request>,
+    survey: watch::Sender<Arc<Survey>>,
 }
 
 /// Creates the controller's queues. Returns the handle that sends commands, and the receivers for
@@ -129,6 +133,7 @@ pub fn queues() -> (ControllerHandle, Requests) {
         suspects,
         urgent,
         bulk,
+        survey: watch::Sender::default(),
     };
     (handle, requests)
 }
@@ -139,6 +144,16 @@ impl ControllerHandle {
     /// broker instead.
     pub fn suspect(&self, broker: BrokerId, epoch: BrokerEpoch) {
         let _ = self.suspects.try_send(SuspectedBroker { broker, epoch });
+    }
+
+    /// The latest survey. It is empty unless this node is the controller.
+    pub fn survey(&self) -> Arc<Survey> {
+        self.survey.borrow().clone()
+    }
+
+    /// Replaces the survey from which the node's problems are derived.
+    pub fn set_survey(&self, survey: Arc<Survey>) {
+        self.survey.send_replace(survey);
     }
 
     /// Submits a command and waits for its outcome. When this returns `Ok`, the node's metadata

@@ -18,8 +18,11 @@ mod follow_ups;
 pub mod handle;
 mod inquiry;
 pub mod machine;
+mod outlook;
 mod probe;
 mod sessions;
+pub mod survey;
+pub mod survival;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 

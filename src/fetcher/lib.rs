@@ -12,6 +12,7 @@
 //! The public items of this crate exist for ottla's own parts and tests.
 
 mod answer;
+mod backlog;
 mod exchange;
 mod leader;
 mod partitions;

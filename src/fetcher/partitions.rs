@@ -33,6 +33,7 @@ use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::messages::fetch::PartitionData;
 
 use super::answer::{end_after, records_of, state_of};
+use super::backlog::Backlog;
 use super::session::{Ask, Position, Purpose, Session, epoch_after};
 
 /// The pauses of a partition that cannot be fetched. The first is short, because a leader may be a
@@ -59,6 +60,17 @@ impl Limit<'_> {
         let side = (Side::Follower, self.me, self.me);
         let partition = (key.topic, key.partition);
         self.throttle.is_set() && self.throttle.covers(self.image, partition, side)
+    }
+
+    /// Whether the rate of healing applies. An operator's throttle takes its place. A copy that
+    /// `was_paced` keeps that rate, even if the replica that it replaces has returned.
+    fn paces(&self, key: ReplicaKey, was_paced: bool) -> bool {
+        let topic = self.image.topics().by_id(key.topic);
+        let partition = topic.and_then(|it| it.partition(key.partition));
+        partition.is_some_and(|it| {
+            self.throttle.paces(self.image, it, self.me)
+                || (was_paced && !it.isr.contains(&self.me))
+        }) && !self.covers(key)
     }
 }
 
@@ -163,6 +175,8 @@ pub struct Partitions {
     /// was last rebuilt.
     throttled: BTreeSet<ReplicaKey>,
     throttled_by: Option<ImageVersion>,
+    /// The copies to which the rate of healing applies.
+    healing: BTreeMap<ReplicaKey, Backlog>,
     /// The last reported leader state for each partition whose replica is not aligned yet, because
     /// the answer told it to truncate or arrived while its log was closed. The state is kept
     /// because a fetch session does not report an idle partition again.
@@ -185,6 +199,7 @@ impl Default for Partitions {
             is_pipelined: false,
             throttled: BTreeSet::new(),
             throttled_by: None,
+            healing: BTreeMap::new(),
             unaligned: BTreeMap::new(),
             omitted: BTreeMap::new(),
             is_hurried: false,
@@ -223,6 +238,7 @@ impl Partitions {
         self.set_timer(key, None);
         self.all.remove(&key);
         self.throttled.remove(&key);
+        self.healing.remove(&key);
         self.unaligned.remove(&key);
         self.session.want(key, None);
     }
@@ -367,7 +383,7 @@ impl Partitions {
 
     /// Whether a throttle may pause a partition, which would waste whatever is in flight for it.
     pub(super) fn is_throttled(&self) -> bool {
-        !self.throttled.is_empty()
+        !self.throttled.is_empty() || !self.healing.is_empty()
     }
 
     pub(super) fn is_pipelined(&self) -> bool {
@@ -519,7 +535,34 @@ impl Partitions {
             _ => {}
         }
         followed.backoff.reset();
+        if expected.get() < data.high_watermark && limit.paces(key, self.healing.contains_key(&key))
+        {
+            let offsets = expected.get().abs_diff(requested.offset.get());
+            self.pace(now, limit, key, data, offsets);
+        } else {
+            self.healing.remove(&key);
+        }
         self.examine(now, key);
+    }
+
+    /// Pauses a copy for as long as its last answer takes at the rate of healing.
+    fn pace(
+        &mut self,
+        now: MonoMillis,
+        limit: Limit<'_>,
+        key: ReplicaKey,
+        data: &PartitionData<'_>,
+        offsets: u64,
+    ) {
+        let backlog = self
+            .healing
+            .entry(key)
+            .or_insert_with(|| Backlog::new(data.high_watermark));
+        let bytes = backlog.share_of(data.high_watermark, offsets, records_of(data).len() as u64);
+        let pause = limit.throttle.healed(now, bytes);
+        if bytes > 0 && !pause.is_zero() {
+            self.pause_until(key, now.saturating_add(pause));
+        }
     }
 
     /// Pauses a partition, for longer after each consecutive failure.

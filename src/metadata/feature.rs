@@ -146,6 +146,11 @@ features! {
     /// A read-only cluster lets an open transaction write and finish. Upgrade the cluster's standbys
     /// first, because a standby of release 0.1.5 does not wait for such a transaction.
     FinishingTransactions: 26, "finishing transactions during a pause", blocked by [], loses [];
+    /// The quorum's leader spreads the votes over racks, and a voter that an operator adds keeps its
+    /// vote.
+    SpreadVotes: 27, "spreading votes over racks", blocked by [], loses [];
+    /// The controller replaces the replicas of a broker or a directory that stays unavailable.
+    Healing: 27, "healing", blocked by [], loses [Healing];
 }
 
 /// A way in which a cluster depends on a feature. If several usages block a downgrade, the one
@@ -213,6 +218,9 @@ pub enum Usage {
     /// A reassignment has a replication throttle. After a downgrade, the controller would not
     /// remove the throttle when the reassignment ends.
     MoveThrottles,
+    /// The cluster setting `balance.repair.after.ms`, which older releases do not know, has a value
+    /// other than -1.
+    Healing,
 }
 
 impl Feature {
@@ -340,6 +348,8 @@ mod tests {
                 (Feature::History, 24),
                 (Feature::DurableCoordinators, 25),
                 (Feature::FinishingTransactions, 26),
+                (Feature::SpreadVotes, 27),
+                (Feature::Healing, 27),
             ]
         );
         for (feature, constant, level) in released {

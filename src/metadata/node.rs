@@ -46,4 +46,26 @@ pub enum Seat {
     Promised,
     /// An operator has removed the node from the voters.
     Withdrawn,
+    /// An operator has added the node to the voters. This is a promise that lasts until the node
+    /// dies or leaves. Added in metadata format version 27.
+    Pinned,
+}
+
+impl Seat {
+    /// Whether a place among the voters is reserved for the node.
+    pub const fn is_promised(self) -> bool {
+        matches!(self, Self::Promised | Self::Pinned)
+    }
+}
+
+impl NodeRecord {
+    /// The record as it is stored at a feature level that has no [`Seat::Pinned`].
+    pub fn without_pin(&self) -> Option<Self> {
+        let mut record = self.clone();
+        if record.seat != Seat::Pinned {
+            return Some(record);
+        }
+        record.seat = Seat::Automatic;
+        (record != Self::default()).then_some(record)
+    }
 }

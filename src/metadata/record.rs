@@ -347,6 +347,7 @@ const MIRRORS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("mirrors");
 const NODE_CONDITIONS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("conditions of nodes");
 const REASSIGNMENT_THROTTLES_UNSUPPORTED_ERROR: EncodeError =
     EncodeError::Unknown("throttles of moves");
+const PINS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("pinned voters");
 const SYNCS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("syncs of coordinators' topics");
 const MIRROR_HISTORIES_UNSUPPORTED_ERROR: EncodeError =
     EncodeError::Unknown("histories of mirrors");
@@ -452,6 +453,15 @@ pub(super) fn check_format_supports_records(
     };
     if !Feature::DurableCoordinators.exists_at(level) && records.iter().any(is_sync) {
         return Err(SYNCS_UNSUPPORTED_ERROR);
+    }
+    let is_pin = |it: &Record| match it {
+        Record::Node {
+            value: Some(node), ..
+        } => node.seat == crate::node::Seat::Pinned,
+        _ => false,
+    };
+    if !Feature::SpreadVotes.exists_at(level) && records.iter().any(is_pin) {
+        return Err(PINS_UNSUPPORTED_ERROR);
     }
     Ok(())
 }

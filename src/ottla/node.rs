@@ -56,13 +56,13 @@ pub(crate) mod embedded;
 mod first_users;
 mod http;
 pub(crate) mod identity;
-mod log_sizes;
 mod mistyped;
 mod names;
 mod old_brokers;
 mod old_secrets;
 mod probe;
 pub(crate) mod quorum;
+mod surveyor;
 pub(crate) mod systemd;
 mod trimming;
 

@@ -18,7 +18,7 @@ use ottla_metadata::BrokerId;
 use ottla_metadata::node::Seat;
 use ottla_platform::collect::CollectTree as _;
 use ottla_platform::sync::Mutex;
-use ottla_raft::members::{self, Seating, Seen, Step};
+use ottla_raft::members::{self, Seating, Seen, Spreading, Step};
 use ottla_raft::{Member, Metrics, NodeId, Raft, Term};
 use ottla_runtime::task;
 use tokio::runtime::Handle;
@@ -158,7 +158,7 @@ impl MembershipManager {
             }
             return;
         }
-        let mut seating = self.voter_selection_input();
+        let (mut seating, spreading) = self.voter_selection_input();
         if let Some(registry) = &self.registry {
             seating.dead = leader_state.detect_dead_nodes(&metrics, &seen, registry);
             if let Some(node) = registry.mark_dead_nodes_as_leaving(&metrics, &mut seating) {
@@ -167,7 +167,7 @@ impl MembershipManager {
                 return;
             }
         }
-        let Some(step) = seating.next_step(&metrics, &seen) else {
+        let Some(step) = seating.next_step_with(&metrics, &seen, &spreading) else {
             return;
         };
         match self
@@ -225,15 +225,12 @@ impl MembershipManager {
         Ok(())
     }
 
-    fn voter_selection_input(&self) -> Seating {
-        let seating = self
-            .registry
-            .as_ref()
-            .map(NodeRegistry::voter_selection_input);
-        Seating {
-            leaving: (self.leaving)(),
-            ..seating.unwrap_or_default()
-        }
+    fn voter_selection_input(&self) -> (Seating, Spreading) {
+        let registry = self.registry.as_ref();
+        let stored = registry.map(NodeRegistry::voter_selection_input);
+        let (mut seating, spreading) = stored.unwrap_or_default();
+        seating.leaving = (self.leaving)();
+        (seating, spreading)
     }
 
     /// Returns the nodes that are known to be running, each with its current directory id and

@@ -10,13 +10,16 @@
 //!   lags leaves its partition short of a copy.
 //! - The throttle never shortens a response. It delays later responses instead, so the average rate
 //!   holds for responses of any size.
+//! - Healing has a rate of its own on the follower, for the copies that no throttle covers.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_config::topic_keys;
 use ottla_metadata::image::MoveThrottle;
-use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, PartitionIndex, TopicId};
+use ottla_metadata::{
+    BrokerId, ConfigResource, MetadataImage, PartitionImage, PartitionIndex, TopicId,
+};
 use ottla_platform::sync::Mutex;
 use ottla_storage::pace::TokenBucket;
 use ottla_storage::time::MonoMillis;
@@ -24,6 +27,12 @@ use ottla_storage::time::MonoMillis;
 /// An idle throttle saves up its unused bandwidth for a later burst, but at most this much time's
 /// worth.
 const BURST_WINDOW: Duration = Duration::from_secs(1);
+
+/// The bytes per second at which a broker fetches the backlog of the copies that heal partitions.
+/// That is about a quarter of a gigabit link.
+const HEALING_RATE: u64 = 32 << 20;
+/// This is short, because each burst delays the clients' requests.
+const HEALING_BURST_WINDOW: Duration = Duration::from_millis(100);
 
 /// The side of replication to which a throttle applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,19 +60,20 @@ pub struct Throttle {
     rate: AtomicU64,
     covers_all_moves: AtomicBool,
     bucket: Mutex<TokenBucket>,
+    paces_healing: AtomicBool,
+    healing_bucket: Mutex<TokenBucket>,
 }
 
 impl Default for Throttle {
     fn default() -> Self {
+        let bucket =
+            |burst| Mutex::new(TokenBucket::new(Duration::ZERO, 0.0, burst, f64::INFINITY));
         Self {
             rate: AtomicU64::new(u64::MAX),
             covers_all_moves: AtomicBool::new(false),
-            bucket: Mutex::new(TokenBucket::new(
-                Duration::ZERO,
-                0.0,
-                BURST_WINDOW,
-                f64::INFINITY,
-            )),
+            bucket: bucket(BURST_WINDOW),
+            paces_healing: AtomicBool::new(false),
+            healing_bucket: bucket(HEALING_BURST_WINDOW),
         }
     }
 }
@@ -109,6 +119,31 @@ impl Throttle {
     /// `*.replication.throttled.replicas`.
     pub fn cover_all_moves(&self, covers: bool) {
         self.covers_all_moves.store(covers, Ordering::Relaxed);
+    }
+
+    /// Sets whether healing is on, and its rate applies.
+    pub fn pace_healing(&self, is_on: bool) {
+        self.paces_healing.store(is_on, Ordering::Relaxed);
+    }
+
+    /// Whether the rate of healing applies to the replica on `follower`.
+    pub fn paces(
+        &self,
+        image: &MetadataImage,
+        partition: &PartitionImage,
+        follower: BrokerId,
+    ) -> bool {
+        self.paces_healing.load(Ordering::Relaxed)
+            && partition.adding_replicas.contains(&follower)
+            && !partition.isr.contains(&follower)
+            && image.is_being_healed(partition)
+    }
+
+    /// Charges bytes to the rate of healing, and returns how long their partition must pause. If an
+    /// operator allows moves a higher rate, healing gets that rate too.
+    pub fn healed(&self, now: MonoMillis, bytes: u64) -> Duration {
+        let rate = self.rate().map_or(HEALING_RATE, |it| it.max(HEALING_RATE));
+        self.healing_bucket.lock().take_bytes(now, rate, bytes)
     }
 
     /// Whether replicating the partition to `follower` is throttled on this broker, `me`. `side`

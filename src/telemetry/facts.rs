@@ -5,14 +5,15 @@
 //! optional. A node applies the limits in this file to itself, and the command line applies them to
 //! a node that is too old to list its problems.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{Code, Problem};
 
-/// The resource type of `DescribeConfigs`. The resource's name is [`IDENTITY`], [`MACHINE`] or
-/// [`RELEASE`], and its one entry is JSON.
+/// The resource type of `DescribeConfigs`. The resource's name is one of the following
+/// constants, and its one entry is JSON.
 pub const FACTS_RESOURCE: i8 = 115;
 /// Asks for the [`Identity`]. The node answers without waiting for anything, so that its clock can
 /// be compared.
@@ -21,6 +22,10 @@ pub const IDENTITY: &str = "identity";
 pub const MACHINE: &str = "machine";
 /// Asks for the version of the node's program, as a string.
 pub const RELEASE: &str = "release";
+/// Asks for the node's [`Storage`].
+pub const STORAGE: &str = "storage";
+/// Asks for a list with the [`Position`] of each node in the cluster.
+pub const POSITIONS: &str = "positions";
 
 /// Each connection needs a descriptor, and segment files may take up to three quarters of them.
 const OPEN_FILES_MIN: u64 = 4096;
@@ -53,6 +58,34 @@ pub struct Machine {
     /// Whether the node's settings name no other node, so that it would create a cluster if it had
     /// no data.
     pub is_standalone: Option<bool>,
+}
+
+/// What `DescribeLogDirs` does not say about a node's data directories.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Storage {
+    /// The directories that work, by absolute path.
+    pub directories: BTreeMap<String, Directory>,
+    /// Whether a replica has stopped to protect its records.
+    pub has_stopped_replica: bool,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Directory {
+    /// The node's directories with the same number share their space.
+    pub file_system: u64,
+    /// The size of the file system, without the blocks that are reserved for root.
+    pub capacity_bytes: u64,
+    /// The size of the logs that no replica uses.
+    pub stray_bytes: u64,
+}
+
+/// A broker or a separate controller.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Position {
+    pub node: i32,
+    pub rack: Option<String>,
+    /// Whether the quorum's leader may give it a vote.
+    pub may_vote: bool,
 }
 
 /// Who can use a node's most open client listener.

@@ -16,6 +16,7 @@ mod loggers;
 mod members;
 mod moves;
 mod recovery;
+mod zones;
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::describe_cluster::DescribeClusterRequest;

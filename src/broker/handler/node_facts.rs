@@ -4,6 +4,7 @@
 
 mod fsync;
 mod history;
+mod placement;
 mod problems;
 
 use std::time::Duration;
@@ -11,8 +12,8 @@ use std::time::Duration;
 use ottla_config::describe::ConfigEntry;
 use ottla_telemetry::clock;
 use ottla_telemetry::facts::{
-    Disk, Exposure, IDENTITY, Identity, IdleSetting, MACHINE, Machine, RELEASE, Unresolved,
-    open_descriptors,
+    Disk, Exposure, IDENTITY, Identity, IdleSetting, MACHINE, Machine, POSITIONS, RELEASE, STORAGE,
+    Unresolved, open_descriptors,
 };
 use ottla_telemetry::history::RESOURCE_PREFIX;
 use ottla_telemetry::problems::{OF_CONTROLLERS, OF_NODE};
@@ -42,10 +43,29 @@ pub(super) async fn facts_as_config_entries(
         return history::history_as_config_entries(cx, query);
     }
     // Any user may list the brokers, so a denial is not worth a line in the log.
+    let may_describe = || {
+        let is_permitted = permits(cx, Operation::Describe, Resource::Cluster);
+        is_permitted
+            .then_some(())
+            .ok_or(ErrorCode::ClusterAuthorizationFailed)
+    };
     if name == RELEASE {
-        return permits(cx, Operation::Describe, Resource::Cluster)
-            .then(|| vec![json_config_entry(name, &env!("CARGO_PKG_VERSION"))])
-            .ok_or(ErrorCode::ClusterAuthorizationFailed);
+        may_describe()?;
+        return Ok(vec![json_config_entry(name, &env!("CARGO_PKG_VERSION"))]);
+    }
+    if name == POSITIONS {
+        may_describe()?;
+        return Ok(vec![json_config_entry(
+            name,
+            &placement::positions(&cx.broker),
+        )]);
+    }
+    if name == STORAGE {
+        may_describe()?;
+        return Ok(vec![json_config_entry(
+            name,
+            &placement::storage(cx).await?,
+        )]);
     }
     if !authorize(cx, Operation::DescribeConfigs, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed);

@@ -105,15 +105,9 @@ fn differing_setting_problem(difference: &Difference<'_>) -> Problem {
         difference.name,
         values.collect::<Vec<_>>().join(", but "),
     );
-    let most = difference.values.last().map(|(_, nodes)| nodes.len());
-    let is_tie = difference.values.first().map(|(_, nodes)| nodes.len()) == most;
-    let deviating = difference
-        .values
-        .iter()
-        .filter(|(_, nodes)| is_tie || Some(nodes.len()) < most);
     Problem::new(Code::SettingsDiffer, message)
         .affecting("setting", [difference.name])
-        .affecting("node", deviating.flat_map(|(_, nodes)| nodes))
+        .affecting("node", difference.deviating())
 }
 
 /// Returns a single problem that counts and names the partitions for which `is_affected` holds, or

@@ -47,13 +47,12 @@ pub(super) fn disk_problems(broker: &Broker) -> Vec<Problem> {
         .iter()
         .filter(|dir| broker.replicas.answers(dir));
     let strays = answering.filter_map(|dir| {
-        let count = dir
-            .strays()
-            .iter()
-            .filter(|(_, name)| dir.path().join(name).exists())
-            .count();
+        let sizes = broker.stray_sizes.of(dir);
+        let count = sizes.len();
+        let mebibytes = sizes.iter().sum::<u64>().div_ceil(1 << 20);
         let path = dir.path().display();
-        let message = format!("logs that no replica uses, in {path}/*-stray: {count}");
+        let message =
+            format!("logs that no replica uses, in {path}/*-stray: {count}, with {mebibytes} MiB");
         (count > 0).then(|| Problem::new(Code::StrayLogs, message).affecting("directory", [path]))
     });
     found.chain(strays).collect()

@@ -51,6 +51,8 @@ struct Directory {
     cordoned: bool,
     /// The total size of the replicas in the directory.
     log_bytes: u64,
+    /// The size of the logs that no replica uses. Null if the broker does not report it.
+    stray_bytes: Option<u64>,
     /// Null if it is not known
     free_bytes: Option<u64>,
     total_bytes: Option<u64>,
@@ -101,7 +103,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
 async fn directories(client: &Client, id: i32) -> Option<(Vec<Directory>, Vec<Topic>)> {
     let mut directories = Vec::new();
     let mut topics: BTreeMap<String, (usize, u64)> = BTreeMap::new();
-    for dir in log_dirs::query(client, &[id], None).await {
+    for dir in log_dirs::query_with_facts(client, &[id]).await {
         for (topic, _) in dir.logs.keys() {
             topics.entry(topic.clone()).or_default().0 += 1;
         }
@@ -116,6 +118,7 @@ async fn directories(client: &Client, id: i32) -> Option<(Vec<Directory>, Vec<To
             error: dir.error.is_error().then(|| dir.error.name()),
             cordoned: dir.is_cordoned,
             log_bytes,
+            stray_bytes: dir.facts.map(|it| it.stray_bytes),
             free_bytes: dir.free_bytes,
             total_bytes: dir.total_bytes,
         });
@@ -152,7 +155,7 @@ impl Report for Described {
             );
         };
         writeln!(out)?;
-        let mut table = Table::new(&["DIRECTORY", "STATE", "LOGS", "FREE", "TOTAL"]);
+        let mut table = Table::new(&["DIRECTORY", "STATE", "LOGS", "FREE", "TOTAL", "STRAY"]);
         for one in directories {
             let state = if one.cordoned { "cordoned" } else { "online" };
             table.row([
@@ -161,6 +164,7 @@ impl Report for Described {
                 &optional(one.error.is_none().then(|| cell_bytes(one.log_bytes))),
                 &optional(one.free_bytes.map(cell_bytes).as_ref()),
                 &optional(one.total_bytes.map(cell_bytes).as_ref()),
+                &optional(one.stray_bytes.map(cell_bytes).as_ref()),
             ]);
         }
         table.write(out)?;

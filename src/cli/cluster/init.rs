@@ -34,7 +34,8 @@ pub(crate) struct Options {
     /// The directory for the cluster's files
     #[arg(value_name = "DIRECTORY")]
     directory: PathBuf,
-    /// The host name or IP address of each new node; write ID@HOST to choose its id
+    /// The host name or IP address of each new node; write ID@HOST to choose its id, and HOST=RACK
+    /// to name its rack or zone
     #[arg(value_name = "HOST", value_delimiter = ',')]
     hosts: Vec<Host>,
     /// Make backups in this object store, such as `s3://BUCKET/PREFIX` (remote.storage.url)

@@ -171,6 +171,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
             "note: this level can accept records over HTTP, which stays off until you set http.produce",
         );
     }
+    if !upgrade.dry_run && upgrade.adds(Feature::Healing) {
+        say(
+            "note: this level spreads the quorum's votes over the racks; it can also replace a dead broker's replicas, \
+             which stays off until you set balance.repair.after.ms",
+        );
+    }
     Ok(())
 }
 

@@ -5,7 +5,7 @@
 //! - The command also derives the errors from Kafka's own requests, so that it can judge older
 //!   nodes, and a cluster without a controller.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use anyhow::Result;
@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use super::damage::Damage;
 use super::disks::{self, BadDirectory};
+use super::survival::Survival;
 use crate::leaderless::{self, Leaderless};
 use crate::output::{Report, Table, joined, optional, printable};
 use crate::problems::{self, Reported};
@@ -34,6 +35,8 @@ pub(super) struct View {
     counts: Counts,
     quorum: Option<Quorum>,
     brokers: Vec<BrokerView>,
+    /// Null if the quorum, or the rack of one of its voters, is unknown.
+    survival: Option<Survival>,
     bad_directories: Vec<BadDirectory>,
     #[serde(flatten)]
     damage: Damage,
@@ -121,7 +124,12 @@ impl View {
             reassign::note_additions(client, &mut metadata).await;
         }
         let mut counts = Counts::of(&metadata);
-        counts.under_min_isr_partitions = under_min_isr(client, &metadata).await?;
+        let minimums = minimums(client, &metadata).await?;
+        counts.under_min_isr_partitions = under_min_isr(&metadata, &minimums);
+        let survival = match &quorum {
+            Some(quorum) => Survival::query(client, &cluster, quorum, &metadata, &minimums).await,
+            None => None,
+        };
         let mut live: Vec<i32> = cluster
             .brokers
             .iter()
@@ -143,6 +151,7 @@ impl View {
             Damage::query(client, &metadata)
         );
         let view = Self {
+            survival,
             bad_directories,
             damage,
             reported,
@@ -188,6 +197,7 @@ impl View {
             counts,
             quorum,
             brokers,
+            survival: None,
             bad_directories: Vec::new(),
             damage: Damage::default(),
             verdict: Verdict::default(),
@@ -369,19 +379,29 @@ impl Counts {
     }
 }
 
-/// Ignores a topic that was deleted in the meantime, and therefore has no settings.
-async fn under_min_isr(client: &mut Client, metadata: &Metadata) -> Result<usize> {
+/// Each topic's `min.insync.replicas`. Omits a topic that was deleted in the meantime, and therefore
+/// has no settings.
+async fn minimums(
+    client: &mut Client,
+    metadata: &Metadata,
+) -> Result<BTreeMap<String, Option<usize>>> {
     let names: Vec<_> = metadata.topics.keys().cloned().collect();
     let settings = settings(client, &names, Some(MIN_INSYNC_REPLICAS)).await?;
-    let under = settings.iter().map(|(name, settings)| {
-        let min_isr = min_insync_replicas(settings);
+    let minimums = settings
+        .into_iter()
+        .map(|(name, it)| (name, min_insync_replicas(&it)));
+    Ok(minimums.collect_tree())
+}
+
+fn under_min_isr(metadata: &Metadata, minimums: &BTreeMap<String, Option<usize>>) -> usize {
+    let under = minimums.iter().map(|(name, &min_isr)| {
         let partitions = metadata.topics.get(name).map(|topic| &topic.partitions);
         let partitions = partitions.into_iter().flat_map(|all| all.values());
         partitions
             .filter(|one| one.is_under_min_isr(min_isr))
             .count()
     });
-    Ok(under.sum())
+    under.sum()
 }
 
 impl Report for View {
@@ -443,6 +463,10 @@ impl Report for View {
             ]);
         }
         brokers.write(out)?;
+        if let Some(survival) = &self.survival {
+            writeln!(out)?;
+            survival.write_table(out)?;
+        }
         let problems = problems::lines(&self.verdict.listing);
         if !problems.is_empty() {
             writeln!(out, "\n{}", problems.join("\n"))?;

@@ -10,6 +10,7 @@ pub(super) struct Setup {
     pub(super) flushes_on_ack: Option<bool>,
     /// Whether its release supports a higher feature level than the cluster has.
     pub(super) can_upgrade: Option<bool>,
+    pub(super) is_healing_off: Option<bool>,
 }
 
 /// `brokers` has an entry for every registered broker.
@@ -37,6 +38,11 @@ pub(super) fn about(brokers: &[Setup]) -> Vec<&'static str> {
             "every broker supports a higher feature level; run `ottla cluster upgrade` once you no longer want to roll back \
              (docs/upgrade.md)",
         ),
+        (
+            brokers.len() > 1 && brokers.iter().any(|it| it.is_healing_off == Some(true)),
+            "the replicas of a dead broker are not replaced; to turn healing on, run \
+             `ottla broker config set balance.repair.after.ms=1800000` (docs/zones.md)",
+        ),
     ];
     rules
         .into_iter()
@@ -55,6 +61,7 @@ mod tests {
             makes_backups: Some(false),
             flushes_on_ack: Some(false),
             can_upgrade: Some(false),
+            is_healing_off: Some(false),
         };
         let local = bare(Exposure::Local);
         let secured = bare(Exposure::Authenticated);
@@ -68,7 +75,13 @@ mod tests {
             ..local
         };
         let silent = Setup::default();
-        let table: [(&[Setup], &[&str]); 8] = [
+        let upgraded = Setup {
+            is_healing_off: Some(true),
+            ..local
+        };
+        let table: [(&[Setup], &[&str]); 10] = [
+            (&[upgraded], &[]),
+            (&[upgraded, silent], &["turn healing on"]),
             (&[], &[]),
             (&[local], &[]),
             (&[ready], &[]),

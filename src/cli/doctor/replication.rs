@@ -100,6 +100,25 @@ pub(super) fn racks(metadata: &Metadata, notes: &mut Notes) {
         let cure = "set broker.rack on every node, and restart those that lacked it";
         return notes.find(Check::Replication, problem, cure);
     }
+    let spellings = brokers.values().filter_map(|it| it.rack.as_deref());
+    let spellings: BTreeSet<_> = spellings.collect_tree();
+    let has_twin = |name: &&&str| {
+        spellings
+            .iter()
+            .any(|other| other != *name && other.eq_ignore_ascii_case(name))
+    };
+    let twins: Vec<_> = spellings
+        .iter()
+        .filter(has_twin)
+        .map(ToString::to_string)
+        .collect();
+    let problem = "these racks differ only in case, and count as different racks";
+    find(
+        notes,
+        problem,
+        &twins,
+        "if they are one rack, correct broker.rack and restart those nodes",
+    );
     // A broker that is down is not listed, and counts as a rack of its own.
     let rack_count = |ids: &[i32]| {
         let racks = ids
@@ -113,8 +132,7 @@ pub(super) fn racks(metadata: &Metadata, notes: &mut Notes) {
             partitions.any(|one| one.replicas.len() > 1 && rack_count(&one.replicas) == 1)
         });
         let problem = "these topics have partitions whose replicas are all in one rack";
-        let cure =
-            "move a replica of each such partition to another rack with `ottla reassign apply`";
+        let cure = "run `ottla reassign plan --balance --out plan.json` and `ottla reassign apply plan.json`";
         find(notes, problem, &crowded, cure);
     }
 }
@@ -189,5 +207,6 @@ mod tests {
         assert_eq!(of(&[8, 9], &["a", "b"]), "");
         assert!(of(&[1, 2], &["a", "a", "b"]).contains("one rack"));
         assert!(of(&[1, 2], &["a", ""]).contains("broker 2 has none"));
+        assert!(of(&[1, 2], &["a", "b", "A"]).contains("racks: A, a"));
     }
 }

@@ -61,6 +61,7 @@ impl Check {
                 Self::Settings
             }
             Some(Code::ClockWrong | Code::ClockUnconfirmed) => Self::Clocks,
+            Some(Code::RackCritical) => Self::Replication,
             _ => Self::Health,
         }
     }

@@ -87,6 +87,8 @@ impl Visit {
         if let Ok(settings) = &settings {
             setup.makes_backups = setting(settings, "backup.enable").ok();
             setup.flushes_on_ack = setting(settings, "flush.on.ack").ok();
+            let wait = setting::<i64>(settings, ottla_config::healing::KEY).ok();
+            setup.is_healing_off = wait.map(i64::is_negative);
         }
         match settings.and_then(|it| setting(&it, "default.replication.factor")) {
             Ok(factor) => replication::default_factor(factor, self.broker_count, &mut notes),

@@ -15,7 +15,7 @@ use super::plan_file::{PlanFile, Target};
 use super::polling::Polling;
 use super::release::{Finished, is_any_throttled, release};
 use super::status::Status;
-use super::{check, directories, throttle, verify};
+use super::{check, directories, throttle, verify, weakening};
 use crate::dry_run::DryRun;
 use crate::output::print;
 use crate::{Reporting, say, value};
@@ -45,7 +45,7 @@ pub(crate) struct Moving {
     #[arg(long)]
     pub(super) wait: bool,
     /// Proceed even if a target broker is fenced or has too little disk space, or if a partition
-    /// would have fewer replicas than min.insync.replicas
+    /// would have fewer replicas than min.insync.replicas, or leave a rack that is down
     #[arg(long)]
     pub(crate) force: bool,
 }
@@ -107,7 +107,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
 }
 
 impl Moving {
+    /// Returns the refusals, and warns if the moves would weaken the cluster.
     pub(super) fn check(&self, layout: &Layout, targets: &[Target]) -> Refusals {
+        for warning in weakening::of_moves(layout, targets) {
+            say(&format!("warning: {warning}"));
+        }
         let refusals =
             check::obstacles(layout, targets)
                 .into_iter()

@@ -1,21 +1,23 @@
-//! `ottla reassign cancel`: cancels moves in progress.
+//! `ottla reassign cancel`: cancels moves in progress, or gives them other targets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use ottla_platform::collect::CollectTree as _;
+use ottla_wire::error_code::ErrorCode;
 
 use super::apply::Refusals;
 use super::check::Obstacle;
-use super::directories;
 use super::layout::{Layout, Located};
 use super::moves::{self, Name};
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::release::release_plan;
+use super::{directories, retarget, weakening};
+use crate::broker::assignments;
 use crate::dry_run::DryRun;
-use crate::output::print;
+use crate::output::{joined, print};
 use crate::{Reporting, say};
 
 #[derive(Debug, clap::Args)]
@@ -62,50 +64,65 @@ pub(super) async fn run(options: Options) -> Result<()> {
         directories::choose(&client, local.clone()).await?
     };
     let mut cancelled: BTreeSet<_> = local.map(|(name, ..)| name).collect_tree();
+    let cluster = client.cluster().await?;
+    let drained = assignments::drained(&mut client, &cluster).await?;
+    let retargeted = retarget::targets(&layout, &drained, is_meant)?;
+    for warning in weakening::of_moves(&layout, &retargeted) {
+        say(&format!("warning: {warning}"));
+    }
+    let retargeted = retargeted.into_iter().map(|it| (it.name(), it.replicas));
+    let retargeted: BTreeMap<_, _> = retargeted.collect_tree();
     let moving = layout
         .partitions
         .iter()
         .filter(|(name, now)| now.ongoing.is_some() && is_meant(name));
     let mut wanted = Vec::new();
+    let mut continuing = BTreeMap::new();
     for (name, now) in moving {
-        let is_leaving = |id: &i32| {
-            layout
-                .brokers
-                .get(id)
-                .is_some_and(|broker| broker.is_decommissioned)
-        };
-        // The controller would immediately restart a move off a broker that is being
-        // decommissioned.
-        match now
-            .settled()
-            .into_iter()
-            .find(is_leaving)
-            .map(Obstacle::Decommissioned)
-        {
-            Some(obstacle) => {
-                refusals.insert(name.clone(), (obstacle.code(), obstacle.to_string()));
-            }
-            None if options.dry_run.is_on => {}
-            None => wanted.push((name.clone(), None)),
-        }
         cancelled.insert(name.clone());
+        if let Some(replicas) = retargeted.get(name) {
+            wanted.push((name.clone(), Some(replicas.clone())));
+            let status = options.dry_run.status("retargeted", "would be retargeted");
+            continuing.insert(name, (replicas, status));
+        } else if let Some(source) = retarget::leaving_source(&layout, now) {
+            // The controller would immediately restart this move.
+            let stuck = retarget::stuck_targets(&layout, name, now);
+            if stuck.is_empty() && !retargeted.is_empty() {
+                continuing.insert(name, (&now.replicas, "moving"));
+            } else {
+                refusals.insert(name.clone(), refusal(source, &stuck));
+            }
+        } else if !retargeted.is_empty() && retarget::has_dead_source(&layout, now) {
+            continuing.insert(name, (&now.replicas, "moving"));
+        } else {
+            wanted.push((name.clone(), None));
+        }
     }
+    if options.dry_run.is_on {
+        wanted.clear();
+    }
+    note_healing(&layout, &wanted);
     for (name, refusal) in moves::alter(&mut client, &wanted).await? {
         refusals.extend(refusal.map(|refusal| (name, refusal)));
     }
     let mut outcomes = Outcomes::default();
     for name in planned.as_ref().unwrap_or(&cancelled) {
-        let status = if cancelled.contains(name) {
-            options.dry_run.status("cancelled", "would be cancelled")
-        } else {
-            "not moving"
+        let settled = || {
+            layout
+                .partitions
+                .get(name)
+                .map(Located::settled)
+                .unwrap_or_default()
         };
-        let stays = layout
-            .partitions
-            .get(name)
-            .map(Located::settled)
-            .unwrap_or_default();
-        outcomes.add(name.clone(), stays, status, refusals.remove(name));
+        let (replicas, status) = match continuing.get(name) {
+            Some(&(replicas, status)) => (replicas.clone(), status),
+            None if cancelled.contains(name) => (
+                settled(),
+                options.dry_run.status("cancelled", "would be cancelled"),
+            ),
+            None => (settled(), "not moving"),
+        };
+        outcomes.add(name.clone(), replicas, status, refusals.remove(name));
     }
     if outcomes.partitions.is_empty() {
         say("nothing moves");
@@ -116,8 +133,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if options.dry_run.is_on {
         options.dry_run.note_unvalidated();
     } else if silent.is_empty() || !cancelled.is_empty() {
-        let names = planned.as_ref().unwrap_or(&cancelled);
-        release_plan(&mut client, names).await?;
+        let mut names = planned.clone().unwrap_or(cancelled);
+        names.retain(|name| !continuing.contains_key(name));
+        release_plan(&mut client, &names).await?;
     }
     let all = outcomes.partitions.len();
     let failed = outcomes.count(&["failed"]);
@@ -125,4 +143,27 @@ pub(super) async fn run(options: Options) -> Result<()> {
         bail!("{failed} of {all} moves could not be cancelled");
     }
     Ok(())
+}
+
+/// Why a move off the leaving broker `source` stays as it is.
+fn refusal(source: i32, stuck: &[i32]) -> (ErrorCode, String) {
+    let obstacle = Obstacle::Decommissioned(source);
+    if stuck.is_empty() {
+        return (obstacle.code(), obstacle.to_string());
+    }
+    let stuck = joined(stuck);
+    let reason = format!(
+        "no broker can take the place of broker {stuck}, so start or add one, or free some space; {obstacle}"
+    );
+    (obstacle.code(), reason)
+}
+
+fn note_healing(layout: &Layout, wanted: &[(Name, Option<Vec<i32>>)]) {
+    let cancelled = wanted.iter().filter(|(_, target)| target.is_none());
+    let mut partitions = cancelled.filter_map(|(name, _)| layout.partitions.get(name));
+    if partitions.any(|now| now.settled().iter().any(|id| now.offline.contains(id))) {
+        say(
+            "note: if healing is on, it replaces offline replicas again; `ottla broker drain` prevents that",
+        );
+    }
 }

@@ -189,7 +189,7 @@ fn check_in_sync(layout: &Layout, now: &Located, target: &Target) -> Result<(), 
 fn check_room(layout: &Layout, disk: Disk<'_>, needed: u64) -> Result<(), Obstacle> {
     let (id, path) = disk;
     let free = match path {
-        None => layout.free_bytes(id),
+        None => layout.space(id).free_bytes(),
         Some(path) => directories::find(&layout.dirs, id, path).and_then(|dir| dir.free_bytes),
     };
     match free {
@@ -214,9 +214,9 @@ mod tests {
             (
                 id,
                 Broker {
-                    rack: None,
                     is_fenced: id == 4,
                     is_decommissioned: id == 5,
+                    ..Broker::default()
                 },
             )
         };
@@ -224,13 +224,14 @@ mod tests {
             broker,
             path: "/data".to_owned(),
             free_bytes: Some(100),
+            total_bytes: Some(100),
             ..LogDir::default()
         };
         let located = Located {
             replicas: vec![1, 2],
             isr: vec![1, 2],
-            ongoing: None,
             bytes: 60,
+            ..Located::default()
         };
         Layout {
             brokers: (1..=5).map(broker).collect(),

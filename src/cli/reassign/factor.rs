@@ -21,7 +21,10 @@ pub(crate) async fn with_factor(
     moving: &Moving,
     dry_run: bool,
 ) -> Result<BTreeMap<String, (&'static str, Refusal)>> {
-    let layout = Layout::query(client, topics).await?;
+    let mut layout = Layout::query(client, topics).await?;
+    for broker in layout.brokers.values_mut() {
+        broker.is_lost |= moving.force && broker.is_fenced;
+    }
     let mut targets = plan::targets(&layout, &BTreeSet::new(), Some(factor), Extent::Needed)?;
     // Also throttle and wait for the partitions that are already moving, because this may be a
     // repeated run of the command.

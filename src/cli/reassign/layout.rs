@@ -4,15 +4,39 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail, ensure};
-use ottla_balance::{Place, Room};
+use ottla_balance::{Movable, Place, Room, Space};
 use ottla_client::{Client, Topics};
 use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::problems::Code;
 
 use super::moves::{self, Name, Ongoing};
 use crate::broker::assignments;
 use crate::configs::{self, Kind};
-use crate::log_dirs::{self, LogDir};
+use crate::log_dirs::{self, LogDir, Sizes};
+use crate::problems;
+
+pub(crate) fn broker_ids(ids: &[i32]) -> Vec<BrokerId> {
+    ids.iter()
+        .copied()
+        .filter_map(BrokerId::from_wire)
+        .collect()
+}
+
+/// The bytes that the moves in progress have yet to copy to each broker.
+fn incoming_bytes(ongoing: &BTreeMap<Name, Ongoing>, sizes: &Sizes) -> BTreeMap<i32, u64> {
+    let mut incoming = BTreeMap::new();
+    for (name, ongoing) in ongoing {
+        let Some(sizes) = sizes.get(name) else {
+            continue;
+        };
+        let whole = sizes.values().max().unwrap_or(&0);
+        for id in &ongoing.adding {
+            *incoming.entry(*id).or_default() += whole - sizes.get(id).unwrap_or(&0);
+        }
+    }
+    incoming
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Layout {
@@ -30,6 +54,10 @@ pub(super) struct Broker {
     pub(super) rack: Option<String>,
     pub(super) is_fenced: bool,
     pub(super) is_decommissioned: bool,
+    /// Whether it is down, and moves no longer wait for it.
+    pub(super) is_lost: bool,
+    /// The bytes that the moves of all topics have yet to copy to it.
+    pub(super) incoming_bytes: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,6 +65,7 @@ pub(super) struct Located {
     /// The partition's replicas, or its target replicas if it is moving.
     pub(super) replicas: Vec<i32>,
     pub(super) isr: Vec<i32>,
+    pub(super) offline: Vec<i32>,
     pub(super) ongoing: Option<Ongoing>,
     /// The size of its largest replica.
     pub(super) bytes: u64,
@@ -77,8 +106,18 @@ impl Layout {
             .into_iter()
             .filter_map(|(topic, value)| Some((topic, value.parse().ok()?)));
         let live: Vec<_> = metadata.brokers.keys().copied().collect();
-        let dirs = log_dirs::query(client, &live, None).await;
+        let dirs = log_dirs::query_with_facts(client, &live).await;
         let sizes = log_dirs::sizes(&dirs);
+        let incoming = incoming_bytes(&ongoing, &sizes);
+        let mut lost = Vec::new();
+        if cluster
+            .brokers
+            .iter()
+            .any(|it| it.is_fenced && it.rack.is_some())
+        {
+            let problems = problems::of_controller(client, Code::BrokerLost).await;
+            lost.extend(problems.into_iter().flat_map(|it| it.affects));
+        }
         let mut partitions = BTreeMap::new();
         for (topic, known) in metadata.topics {
             for (index, partition) in known.partitions {
@@ -88,6 +127,7 @@ impl Layout {
                 let located = Located {
                     replicas: ongoing.as_ref().map_or(partition.replicas, Ongoing::target),
                     isr: partition.isr,
+                    offline: partition.offline,
                     bytes: largest.copied().unwrap_or(0),
                     ongoing,
                 };
@@ -102,6 +142,8 @@ impl Layout {
                     rack: one.rack,
                     is_fenced: one.is_fenced,
                     is_decommissioned,
+                    is_lost: lost.contains(&format!("broker:{}", one.id)),
+                    incoming_bytes: incoming.get(&one.id).copied().unwrap_or(0),
                 },
             )
         });
@@ -114,15 +156,55 @@ impl Layout {
         })
     }
 
-    /// The free space in a broker's working, uncordoned directories. `None` if the broker does not
-    /// report it.
-    pub(super) fn free_bytes(&self, broker: i32) -> Option<u64> {
-        let dirs = self
+    /// The space in a broker's working, uncordoned directories.
+    pub(super) fn space(&self, broker: i32) -> Space {
+        let mut space = Space::default();
+        space.incoming_bytes = self.brokers.get(&broker).map_or(0, |it| it.incoming_bytes);
+        for dir in self
             .dirs
             .iter()
-            .filter(|dir| dir.broker == broker && !dir.is_cordoned);
-        dirs.filter_map(|dir| dir.free_bytes)
-            .reduce(u64::saturating_add)
+            .filter(|dir| dir.broker == broker && !dir.is_cordoned)
+        {
+            let capacity = dir.facts.map(|it| it.capacity_bytes).or(dir.total_bytes);
+            if let Some((free, capacity)) = dir.free_bytes.zip(capacity) {
+                space.add_directory(dir.facts.map(|it| it.file_system), free, capacity);
+            }
+        }
+        space
+    }
+
+    /// The partitions in their order, for the planner. `factor` is their new number of replicas.
+    pub(super) fn movables(&self, factor: Option<u16>) -> Vec<Movable> {
+        let mut topics: BTreeMap<&str, usize> = BTreeMap::new();
+        let silent = self.silent_brokers();
+        let movables = self.partitions.iter().map(|(name, now)| {
+            let number = topics.len();
+            let factor = factor.map_or(now.replicas.len(), usize::from);
+            // A lower factor would wait for these replicas, although their brokers run.
+            let mut unusable = moves::without(&moves::without(&now.replicas, &now.isr), &silent);
+            unusable.retain(|id| self.is_running(*id) && self.is_stuck(name, now, *id));
+            unusable.truncate(now.replicas.len().saturating_sub(factor));
+            unusable.extend(moves::without(&now.offline, &now.replicas));
+            let in_sync = moves::without(&now.isr, &silent);
+            Movable {
+                topic: *topics.entry(&name.0).or_insert(number),
+                factor,
+                replicas: broker_ids(&now.replicas),
+                out_of_sync: broker_ids(&moves::without(&now.replicas, &in_sync)),
+                unusable: broker_ids(&unusable),
+                bytes: now.bytes,
+            }
+        });
+        movables.collect()
+    }
+
+    pub(super) fn is_running(&self, broker: i32) -> bool {
+        self.brokers.get(&broker).is_some_and(|it| !it.is_fenced)
+    }
+
+    /// Whether the broker's replica is offline or on a full disk.
+    pub(super) fn is_stuck(&self, name: &Name, now: &Located, broker: i32) -> bool {
+        now.offline.contains(&broker) || super::retarget::is_full(&self.dirs, name, broker)
     }
 
     /// The brokers that have not described their directories, although another has. The controller
@@ -155,11 +237,17 @@ impl Layout {
             // A move to a fenced broker would never finish.
             ensure!(!broker.is_fenced, "broker {id} is fenced: start it first");
         }
+        let silent = self.silent_brokers();
         let places = self.brokers.iter().filter_map(|(id, broker)| {
+            let space = self.space(*id);
             let room = if broker.is_decommissioned || (!only.is_empty() && !only.contains(id)) {
                 Room::Leaving
-            } else if broker.is_fenced || self.is_cordoned(*id) || self.free_bytes(*id) == Some(0) {
+            } else if broker.is_lost || self.is_cordoned(*id) || space.free_bytes() == Some(0) {
                 Room::Closed
+            } else if broker.is_fenced
+                || (silent.contains(id) && broker.rack.is_some() && only.is_empty())
+            {
+                Room::Away
             } else {
                 Room::Open
             };
@@ -168,9 +256,39 @@ impl Layout {
                 Place {
                     rack: broker.rack.clone(),
                     room,
+                    space,
                 },
             ))
         });
         Ok(places.collect_tree())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_balance::Extent;
+
+    use super::*;
+
+    #[test]
+    fn a_lower_factor_drops_an_offline_replica_even_if_its_rack_has_no_other() {
+        let broker = |rack: &str| Broker {
+            rack: Some(rack.to_owned()),
+            ..Broker::default()
+        };
+        let located = Located {
+            replicas: vec![1, 2, 3],
+            isr: vec![1, 2],
+            offline: vec![3],
+            ..Located::default()
+        };
+        let layout = Layout {
+            brokers: (1..).zip(["a", "a", "b"].map(broker)).collect(),
+            partitions: [(("t".to_owned(), 0), located)].into(),
+            ..Layout::default()
+        };
+        let targets =
+            super::super::plan::targets(&layout, &BTreeSet::new(), Some(2), Extent::Needed);
+        assert_eq!(targets.unwrap()[0].replicas, [1, 2]);
     }
 }

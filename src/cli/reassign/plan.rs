@@ -4,20 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::path::{PathBuf, absolute};
 
-use anyhow::{Context as _, Result, anyhow, bail};
-use ottla_balance::{Extent, Movable};
-use ottla_client::Client;
-use ottla_metadata::BrokerId;
+use anyhow::{Result, bail};
+use ottla_balance::{Extent, Hindrance, Move, Space, draft};
 use ottla_platform::collect::CollectTree as _;
 use serde::Serialize;
 
-use super::check;
 use super::layout::{Layout, Located};
 use super::moves::{self, Name};
 use super::plan_file::{PlanFile, Target};
-use crate::Reporting;
+use super::{check, weakening};
 use crate::output::{Report, Table, joined, print};
 use crate::value::{self, bytes, cell_bytes};
+use crate::{Reporting, say};
 
 /// The rate in bytes per second that the time estimate assumes without a throttle. It is about the
 /// throughput of a gigabit link.
@@ -34,7 +32,7 @@ pub(crate) struct Options {
     /// The new number of replicas for each partition
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
-    /// Spread replicas and preferred leaders evenly
+    /// Spread each partition over the racks, and replicas and preferred leaders evenly
     #[arg(long)]
     balance: bool,
     /// Estimate the duration at this throttle, in bytes per second; to enforce it, also pass it to
@@ -53,7 +51,7 @@ pub(crate) struct Options {
 }
 
 #[derive(Debug, Serialize)]
-struct Plan {
+pub(super) struct Plan {
     moves: Vec<PlannedMove>,
     /// The number of bytes to copy to new replicas.
     bytes: u64,
@@ -63,6 +61,8 @@ struct Plan {
     bytes_per_second: u64,
     brokers: Vec<Share>,
     problems: Vec<Problem>,
+    /// The losses that the cluster survives only before the plan.
+    pub(super) warnings: Vec<String>,
 }
 
 /// Why `apply` would refuse the plan.
@@ -124,6 +124,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         extent,
     )?;
     let plan = Plan::of(&layout, &targets, options.throttle);
+    for warning in &plan.warnings {
+        say(&format!("warning: {warning}"));
+    }
     let file = |targets| PlanFile::new(Some(layout.cluster_id.clone()), targets);
     if let Some(path) = &options.back {
         let current = layout
@@ -140,50 +143,6 @@ pub(super) async fn run(options: Options) -> Result<()> {
     print(&plan, options.reporting.format())
 }
 
-/// Plans the decommission of a broker as the controller will. Returns the topics that move, and a
-/// one-line summary.
-pub(crate) async fn without(
-    client: &mut Client,
-    id: i32,
-    throttle: Option<u64>,
-    is_forced: bool,
-) -> Result<(BTreeSet<String>, String)> {
-    let mut layout = Layout::query(client, &[]).await?;
-    let Some(broker) = layout.brokers.get_mut(&id) else {
-        bail!(
-            "there is no broker {id}: `ottla broker list` shows them. To take out a node that is \
-             only a controller, run `ottla quorum remove {id}` and stop it"
-        );
-    };
-    let has_begun = std::mem::replace(&mut broker.is_decommissioned, true);
-    let its = layout
-        .partitions
-        .iter()
-        .filter(|(_, now)| now.replicas.contains(&id) || now.settled().contains(&id));
-    let topics = its.map(|((topic, _), _)| topic.clone()).collect_tree();
-    if has_begun {
-        return Ok((topics, super::progress(client).await?));
-    }
-    if is_forced {
-        layout.dirs.clear();
-    }
-    let targets = targets(&layout, &BTreeSet::new(), None, Extent::Needed)
-        .with_context(|| format!("broker {id} cannot be decommissioned"))?;
-    let plan = Plan::of(&layout, &targets, throttle);
-    if let Some(Problem {
-        topic,
-        partition,
-        message,
-        ..
-    }) = plan.problems.first()
-    {
-        bail!(
-            "broker {id} cannot be decommissioned: {topic}-{partition}: {message} (--force starts anyway)"
-        );
-    }
-    Ok((topics, plan.summary()))
-}
-
 pub(super) fn current_target(name: &Name, now: &Located) -> Target {
     let (topic, index) = name;
     Target::new(topic.clone(), *index, now.replicas.clone())
@@ -196,45 +155,56 @@ pub(super) fn targets(
     factor: Option<u16>,
     extent: Extent,
 ) -> Result<Vec<Target>> {
-    let mut topics: BTreeMap<&str, usize> = BTreeMap::new();
-    let silent = layout.silent_brokers();
-    let movable = layout.partitions.iter().map(|((topic, _), now)| Movable {
-        topic: {
-            let number = topics.len();
-            *topics.entry(topic).or_insert(number)
-        },
-        factor: factor.map_or(now.replicas.len(), usize::from),
-        replicas: now
-            .replicas
-            .iter()
-            .filter_map(|id| BrokerId::from_wire(*id))
-            .collect(),
-        out_of_sync: now
-            .replicas
-            .iter()
-            .filter(|id| !now.isr.contains(id) || silent.contains(id))
-            .filter_map(|id| BrokerId::from_wire(*id))
-            .collect(),
-        bytes: now.bytes,
-    });
-    let movable: Vec<_> = movable.collect();
+    let (targets, awaited) = possible_targets(layout, only, factor, extent)?;
+    if !awaited.is_empty() {
+        let ids = joined(&awaited);
+        bail!(
+            "partitions would lose the rack of broker {ids}, which is down: start or decommission broker {ids}, or \
+             choose the brokers with `ottla reassign plan --to`"
+        );
+    }
+    Ok(targets)
+}
+
+/// Like [`targets`], but leaves out the partitions that wait for a rack. Also returns the brokers
+/// for which they wait.
+pub(super) fn possible_targets(
+    layout: &Layout,
+    only: &BTreeSet<i32>,
+    factor: Option<u16>,
+    extent: Extent,
+) -> Result<(Vec<Target>, Vec<i32>)> {
+    let mut places = layout.places(only)?;
+    let movables = layout.movables(factor);
+    let mut planned = draft(&places, &movables, extent);
+    if planned.held.values().any(|it| *it == Hindrance::NoSpace) {
+        // The check of this plan says how much space is missing, and --force can override it.
+        for place in places.values_mut() {
+            place.space = Space::default();
+        }
+        planned = draft(&places, &movables, extent);
+    }
+    let mut awaited = BTreeSet::new();
+    for (position, (topic, index)) in layout.partitions.keys().enumerate() {
+        match planned.held.get(&position) {
+            Some(Hindrance::TooFewBrokers(error)) => bail!(
+                "{topic}-{index}: {error}; brokers that are fenced, full, cordoned or decommissioned get no new replicas"
+            ),
+            Some(Hindrance::RackDown(ids)) => awaited.extend(ids.iter().map(|id| id.get())),
+            _ => {}
+        }
+    }
+    Ok((targets_of(layout, &planned.moves), Vec::from_iter(awaited)))
+}
+
+pub(super) fn targets_of(layout: &Layout, moves: &[Move]) -> Vec<Target> {
     let names: Vec<_> = layout.partitions.keys().collect();
-    let name = |position: usize| names.get(position).copied().cloned().unwrap_or_default();
-    let moves = ottla_balance::plan(&layout.places(only)?, &movable, extent).map_err(|error| {
-        let (topic, index) = name(error.partition);
-        anyhow!(
-            "{topic}-{index}: {error}; brokers that are fenced, full, cordoned or decommissioned get no new replicas"
-        )
-    })?;
-    let targets = moves.into_iter().map(|one| {
-        let (topic, index) = name(one.partition);
-        Target::new(
-            topic,
-            index,
-            one.replicas.iter().map(|id| id.get()).collect(),
-        )
+    let targets = moves.iter().filter_map(|one| {
+        let (topic, index) = names.get(one.partition)?;
+        let replicas = one.replicas.iter().map(|id| id.get());
+        Some(Target::new(topic.clone(), *index, replicas.collect()))
     });
-    Ok(targets.collect())
+    targets.collect()
 }
 
 impl Load {
@@ -247,7 +217,7 @@ impl Load {
 }
 
 impl Plan {
-    fn of(layout: &Layout, targets: &[Target], throttle: Option<u64>) -> Self {
+    pub(super) fn of(layout: &Layout, targets: &[Target], throttle: Option<u64>) -> Self {
         let wanted: BTreeMap<_, _> = targets
             .iter()
             .map(|one| (one.name(), &one.replicas))
@@ -306,10 +276,20 @@ impl Plan {
                 .map(|(id, share)| Share { id, ..share })
                 .collect(),
             problems: problems.collect(),
+            warnings: weakening::of_moves(layout, targets),
         }
     }
 
-    fn summary(&self) -> String {
+    /// The first reason why `apply` would refuse the plan.
+    pub(super) fn refusal(&self) -> Option<String> {
+        let first = self.problems.first()?;
+        Some(format!(
+            "{}-{}: {}",
+            first.topic, first.partition, first.message
+        ))
+    }
+
+    pub(super) fn summary(&self) -> String {
         let time = match self.estimated_seconds {
             seconds @ ..120 => format!("{seconds} s"),
             seconds @ 120..7200 => format!("{} min", seconds / 60),
@@ -410,8 +390,8 @@ mod tests {
                 Located {
                     replicas: replicas.into(),
                     isr: replicas.into(),
-                    ongoing: None,
                     bytes: 2048,
+                    ..Located::default()
                 },
             )
         });

@@ -13,12 +13,12 @@ use tokio::time::sleep;
 
 use super::directories::{self, DirectoryMove};
 use super::moves::{self, Name};
-use super::throttle;
-use crate::Reporting;
+use super::{retarget, throttle};
 use crate::broker::assignments;
 use crate::log_dirs;
 use crate::output::{CLEAR, OutputFormat, Report, Stdout, Table, classify, joined, print};
 use crate::value::{bytes, cell_bytes};
+use crate::{Reporting, say};
 
 /// The interval between status checks.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
@@ -41,6 +41,8 @@ pub(super) struct Status {
     silent_brokers: Vec<i32>,
     /// The lowest rate limit for moves on any broker, in bytes per second. Null if unlimited.
     throttle_bytes: Option<u64>,
+    #[serde(skip)]
+    has_decommission: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -59,6 +61,12 @@ struct Move {
     waits_for: Vec<i32>,
     /// The purpose of the move. The controller's log shows who started it.
     purpose: String,
+    /// The new replicas whose disks are full or have failed.
+    #[serde(skip)]
+    without_disk: Vec<i32>,
+    /// Whether it takes a replica off a leaving or dead broker.
+    #[serde(skip)]
+    must_finish: bool,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
@@ -70,6 +78,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
         let status = Status::query(&mut client, None).await?;
         if !options.watch {
             directories::warn_of(&status.silent_brokers);
+            if status.has_decommission
+                && status.is_empty()
+                && let Some(obstacles) = super::obstacles(&mut client).await
+            {
+                say(&format!("warning: {obstacles}"));
+            }
             return print(&status, format);
         }
         let line = status.line();
@@ -100,7 +114,7 @@ impl Move {
     /// copying is done.
     fn needs(&self, broker: i32) -> bool {
         let is_copied = self.copied_bytes >= self.total_bytes;
-        self.adding.contains(&broker) || (is_copied && self.replicas.contains(&broker))
+        self.replicas.contains(&broker) && (is_copied || self.adding.contains(&broker))
     }
 }
 
@@ -119,6 +133,11 @@ impl Status {
         let cluster = client.cluster().await?;
         let mut standing = Standing {
             leaving: assignments::leaving(client, &cluster).await?,
+            racks: cluster
+                .brokers
+                .iter()
+                .filter_map(|it| Some((it.id, it.rack.clone()?)))
+                .collect_tree(),
             ..Standing::default()
         };
         for id in metadata
@@ -137,17 +156,28 @@ impl Status {
         let moves = ongoing.into_iter().map(|(name, ongoing)| {
             let sizes = sizes.get(&name).unwrap_or(&none);
             let whole = sizes.values().max().copied().unwrap_or(0);
-            let copied = ongoing.adding.iter().filter_map(|id| sizes.get(id));
+            let targets = moves::without(&ongoing.adding, &ongoing.removing);
+            let copied = targets.iter().filter_map(|id| sizes.get(id));
             let topic = metadata.topics.get(&name.0);
             let partition = topic.and_then(|topic| topic.partitions.get(&name.1));
             let leaderless = partition.filter(|partition| partition.leader.is_none());
+            let offline = partition.map_or(&[][..], |it| &it.offline);
+            let lacks_disk = |id: &i32| {
+                (offline.contains(id) && dirs.iter().any(|it| it.broker == *id))
+                    || retarget::is_full(&dirs, &name, *id)
+            };
+            let sources = moves::without(&ongoing.removing, &ongoing.adding);
             Move {
+                without_disk: targets.iter().copied().filter(lacks_disk).collect(),
+                must_finish: sources
+                    .iter()
+                    .any(|id| offline.contains(id) || standing.leaving.contains(id)),
                 purpose: standing
-                    .purpose(&ongoing.origin(), &ongoing.target())
+                    .purpose_beside(&ongoing.origin(), &ongoing.target(), offline)
                     .unwrap_or_else(|| "chosen by hand, or for even disk use".to_owned()),
                 replicas: ongoing.target(),
                 copied_bytes: copied.sum(),
-                total_bytes: whole * ongoing.adding.len() as u64,
+                total_bytes: whole * targets.len() as u64,
                 waits_for: leaderless.map_or_else(Vec::new, |one| one.offline.clone()),
                 topic: name.0,
                 partition: name.1,
@@ -163,6 +193,7 @@ impl Status {
                 cluster.brokers.iter().map(|broker| broker.id),
             ),
             throttle_bytes,
+            has_decommission: !standing.leaving.is_empty(),
         })
     }
 
@@ -215,16 +246,28 @@ impl Status {
                 "{count} wait for broker {brokers}, which is unavailable and has the only copy of their records"
             ));
         }
-        for id in self
-            .silent_brokers
-            .iter()
-            .filter(|id| self.moves.iter().any(|one| one.needs(**id)))
-        {
-            parts.push(format!(
-                "moves to broker {id} cannot finish until it is back (`ottla reassign cancel` ends them)"
-            ));
-        }
+        parts.extend(self.advice());
         parts.join("; ")
+    }
+
+    /// Names each broker that moves cannot finish without.
+    fn advice(&self) -> impl Iterator<Item = String> {
+        let mut awaited = BTreeSet::new();
+        for one in &self.moves {
+            let silent = self.silent_brokers.iter().filter(|id| one.needs(**id));
+            let silent = silent.map(|id| (*id, "it is back"));
+            let full = one
+                .without_disk
+                .iter()
+                .map(|id| (*id, "its disk takes writes"));
+            for (id, condition) in silent.chain(full) {
+                awaited.insert((id, condition, one.must_finish && one.adding.contains(&id)));
+            }
+        }
+        awaited.into_iter().map(|(id, condition, is_retargeted)| {
+            let effect = if is_retargeted { "chooses other targets if there are any" } else { "ends them" };
+            format!("moves to broker {id} cannot finish until {condition} (`ottla reassign cancel --all` {effect})")
+        })
     }
 }
 

@@ -249,4 +249,9 @@ pub enum FeatureErrorKind {
         "The throttle of a move would outlast it: wait until the move is over, or ask for an unsafe downgrade."
     )]
     LosesMoveThrottles,
+    /// The downgrade would turn off healing, which an operator has turned on.
+    #[error(
+        "Lost replicas would no longer be replaced: set balance.repair.after.ms=-1 first, or ask for an unsafe downgrade."
+    )]
+    LosesHealing,
 }

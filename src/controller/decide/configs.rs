@@ -18,7 +18,7 @@ use ottla_config::subscription::SubscriptionError;
 use ottla_config::topic_keys::{self, TopicKey};
 use ottla_config::{
     DELETED_TOPIC_RETENTION, Layers, LiveConfig, REMOTE_STORAGE_URL, Tiering, TopicConfig,
-    TopicConfigError, agreement, broker_keys, group_keys, http_produce, registry, share,
+    TopicConfigError, agreement, broker_keys, group_keys, healing, http_produce, registry, share,
     subscription, tls,
 };
 use ottla_metadata::feature::Feature;
@@ -26,7 +26,6 @@ use ottla_metadata::image::{
     ASSIGNMENTS, Assignments, BrokerImage, CLUSTER_ID, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS,
 };
 use ottla_metadata::mirror::{NO_MIRROR, follows_source, follows_source_of, is_about_tiering};
-use ottla_metadata::node::Seat;
 use ottla_metadata::record::Record;
 use ottla_metadata::remote::BACKUP_EXCLUDE;
 use ottla_metadata::{
@@ -159,6 +158,7 @@ fn alter_resource_configs(
                 DELETED_TOPIC_RETENTION,
                 registry::ENABLE,
                 http_produce::KEY,
+                healing::KEY,
                 schemas::MANAGED,
             ] {
                 if let Some(value) = old.get(key) {
@@ -231,8 +231,13 @@ fn alter_resource_configs(
     if cordon.is_some_and(|it| !it.is_empty()) && cordon != old.get(CORDONED_LOG_DIRS) {
         require_feature(image, Feature::DirectoryStates)?;
     }
-    if resource == ConfigResource::Cluster && new.contains_key(http_produce::KEY) {
-        require_feature(image, Feature::HttpProduce)?;
+    for (key, feature) in [
+        (http_produce::KEY, Feature::HttpProduce),
+        (healing::KEY, Feature::Healing),
+    ] {
+        if resource == ConfigResource::Cluster && new.contains_key(key) {
+            require_feature(image, feature)?;
+        }
     }
     let mut facts = config_diff_records(&resource, &old, &new);
     if is_for_move {
@@ -430,13 +435,7 @@ fn check_enough_nodes_remain(
     }
     let brokers = after.brokers().iter().map(|broker| broker.id);
     let mut nodes = brokers.chain(after.nodes().map(|(id, _)| id));
-    let may_vote = |id| {
-        after.assignments(id) != Assignments::Nothing
-            && after
-                .node(id)
-                .is_none_or(|it| it.is_controller && it.seat != Seat::Withdrawn)
-    };
-    if !nodes.any(may_vote) {
+    if !nodes.any(|id| after.may_vote(id)) {
         return Err(AlterConfigsError::NoControllerLeft);
     }
     check_leaving(&after)
@@ -706,6 +705,7 @@ fn validated_broker_configs(
                 DELETED_TOPIC_RETENTION,
                 registry::ENABLE,
                 http_produce::KEY,
+                healing::KEY,
             ]
             .contains(&name.as_str())
         {

@@ -18,12 +18,12 @@ use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
 
 use crate::command::{
-    ElectLeaders, ElectionError, ElectionKind, LogSizes, OperationTooLarge, TopicElections,
+    ElectLeaders, ElectionError, ElectionKind, OperationTooLarge, TopicElections,
 };
 use crate::decide::brokers::update_matching_partitions;
 use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::recovery::available_replicas;
-use crate::decide::{Decision, Settings, spread};
+use crate::decide::{Decision, Settings};
 
 /// Holds the leader elections that an `ElectLeaders` request asks for.
 pub(super) fn elect_leaders(
@@ -65,19 +65,12 @@ fn dedup_topic_partitions(topics: &[(String, Vec<i32>)]) -> Vec<(&str, BTreeSet<
         .collect()
 }
 
-/// Starts the automatic reassignments that are due. Once there are none to start, it also:
+/// Adds the replicas that growing topics lack. Once there are none to add, it also:
 /// - elects preferred leaders, if `auto.leader.rebalance.enable` is set;
 /// - moves leaderships off drained brokers;
 /// - retries the elections of leaderless partitions.
-pub(super) fn run_periodic_balancing(
-    settings: &Settings,
-    image: &MetadataImage,
-    sizes: Option<&LogSizes>,
-) -> Decision<()> {
-    let mut records = spread::start_automatic_moves(settings, image, sizes);
-    if records.is_empty() {
-        records = super::growth::grow_topics(settings, image);
-    }
+pub(super) fn run_periodic_balancing(settings: &Settings, image: &MetadataImage) -> Decision<()> {
+    let mut records = super::growth::grow_topics(settings, image);
     if !records.is_empty() {
         // Commit the new assignments first. `is_last: false` makes the controller call this
         // function again, to hold the elections.

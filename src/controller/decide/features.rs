@@ -10,7 +10,7 @@ mod downgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_config::{DELETED_TOPIC_RETENTION, http_produce, registry};
+use ottla_config::{DELETED_TOPIC_RETENTION, healing, http_produce, registry};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::FeatureRange;
 use ottla_metadata::record::{FEATURE, FEATURE_MAX, FEATURE_MIN, Record, Resource};
@@ -47,7 +47,8 @@ pub(super) fn initial_level_record(
 /// - restorable topic deletion, because deleting a topic must still free disk space after an
 ///   upgrade;
 /// - the schema registry and producing over HTTP, because an upgrade must not give clients a new
-///   way to write.
+///   way to write;
+/// - healing, because an upgrade must not start to copy data.
 ///
 /// A feature is left alone if it has a cluster-wide setting, or if this node's static config
 /// enables it.
@@ -60,6 +61,7 @@ pub(super) fn disable_new_features_on_upgrade(
         (Feature::KeptTopics, DELETED_TOPIC_RETENTION, "0"),
         (Feature::Schemas, registry::ENABLE, "false"),
         (Feature::HttpProduce, http_produce::KEY, "off"),
+        (Feature::Healing, healing::KEY, healing::OFF),
     ] {
         let enables = |record: &Record| match record {
             Record::FeatureLevel { name, level } => name == FEATURE && feature.exists_at(*level),
@@ -67,7 +69,7 @@ pub(super) fn disable_new_features_on_upgrade(
         };
         // Write the cluster-wide setting even if this node's static config already says `false` or
         // `off`, because that config does not disable the feature on the other nodes.
-        let is_on = |value: &str| !["false", "off"].contains(&value);
+        let is_on = |value: &str| !["false", "off", healing::OFF].contains(&value);
         let is_chosen = settings.fixed.text(key).is_some_and(is_on)
             || image
                 .cluster_overrides()

@@ -2,7 +2,7 @@
 //! stored.
 
 use ottla_metadata::feature::Feature;
-use ottla_metadata::node::NodeRecord;
+use ottla_metadata::node::{NodeRecord, Seat};
 use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerId, MetadataImage};
 
@@ -47,7 +47,10 @@ fn records_for_command(
         AlterNodes::Seats(seats) => {
             let seats = seats.iter();
             seats
-                .filter_map(|&(node, seat)| {
+                .filter_map(|&(node, mut seat)| {
+                    if seat == Seat::Pinned && !image.supports(Feature::SpreadVotes) {
+                        seat = Seat::Promised;
+                    }
                     node_record_if_changed(
                         image,
                         node,

@@ -1,38 +1,33 @@
-//! Starts automatic reassignments. They move replicas off brokers that are being decommissioned.
-//! With `balance.enable`, they also move replicas to brokers that have fewer replicas or far less
-//! data than others.
+//! Starts automatic reassignments, in this order of priority:
 //!
-//! - As in any reassignment, a broker keeps its replica until the replacement is in sync.
-//! - If any replica of a decommissioned broker has no destination, no move starts. The controller
-//!   tries again later.
-//! - Balancing moves a few partitions at a time, and only while all brokers are active and no
-//!   reassignment is in progress.
+//! 1. A decommission moves all replicas off its broker at once.
+//! 2. Healing replaces the replicas that have been unavailable for too long, a few at a time.
+//! 3. With `balance.enable`, balancing moves a few partitions at a time, and only while all
+//!    replicas are in sync and no reassignment is in progress.
+//!
+//! As in any reassignment, a broker keeps its replica until the replacement is in sync. A partition
+//! without a destination holds up no other.
 
-use std::collections::BTreeMap;
+pub(crate) mod healing;
+pub(crate) mod situation;
 
-use ottla_balance::{Extent, Movable, Place, Room, plan};
-use ottla_config::{Layers, broker_keys};
+use ottla_balance::{Draft, Extent, Room, draft, plan};
+use ottla_config::{Layers, StaticConfig, broker_keys};
+use ottla_metadata::MetadataImage;
 use ottla_metadata::feature::Feature;
-use ottla_metadata::image::{Assignments, Vacancy};
+use ottla_metadata::image::Vacancy;
 use ottla_metadata::record::Record;
-use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
 
-use crate::command::{AlterConfigsError, LogSizes};
+use crate::command::AlterConfigsError;
 use crate::decide::partitions::PartitionUpdate;
-use crate::decide::{RECORDS_PER_STEP_MAX, Settings};
+use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings};
+use crate::survey::Survey;
+use situation::{Moves, Situation};
 
 /// The name of the setting that enables automatic balancing of replicas.
 pub(super) const BALANCE_ENABLE_KEY: &str = broker_keys::BALANCE_ENABLE.name;
-/// The maximum number of partitions that balancing copies at the same time.
+/// The maximum number of partitions that healing or balancing copies at the same time.
 const CONCURRENT_MOVES_MAX: usize = 8;
-
-/// A partition and its target replicas.
-type PlannedMove<'a> = (
-    &'a TopicImage,
-    PartitionIndex,
-    &'a PartitionImage,
-    Vec<BrokerId>,
-);
 
 /// Whether `balance.enable` is true, so that the controller spreads replicas evenly over the
 /// brokers.
@@ -45,36 +40,44 @@ pub fn spreads_replicas(settings: &Settings, image: &MetadataImage) -> bool {
     value.as_deref() == Some("true")
 }
 
-/// Returns the records that start automatic reassignments, for at most `RECORDS_PER_STEP_MAX`
-/// partitions. Moving replicas off decommissioned brokers takes priority over balancing.
+/// Starts the reassignments that are due, for at most `RECORDS_PER_STEP_MAX` partitions in a step.
 pub(super) fn start_automatic_moves(
     settings: &Settings,
     image: &MetadataImage,
-    sizes: Option<&LogSizes>,
-) -> Vec<Record> {
-    let mut moves = plan_moves(image, Extent::Needed, sizes).unwrap_or_default();
-    if moves.is_empty()
-        && sizes.is_some()
-        && spreads_replicas(settings, image)
-        && is_ready_for_balancing(image)
-    {
-        moves = plan_moves(image, Extent::Even, sizes).unwrap_or_default();
-        // A move that changes only the preferred leader copies no data, so it does not count
-        // towards `CONCURRENT_MOVES_MAX`.
-        let mut copied = 0;
-        moves.retain(|(_, _, partition, replicas)| {
-            let is_copied = replicas.iter().any(|id| !partition.has_replica(*id));
-            copied += usize::from(is_copied);
-            !is_copied || copied <= CONCURRENT_MOVES_MAX
-        });
+    survey: &Survey,
+) -> Decision<()> {
+    let is_outdated = survey
+        .disks
+        .as_ref()
+        .is_some_and(|it| it.is_outdated(image));
+    if is_outdated || !image.supports(Feature::Reassignments) {
+        return Decision::last_step(Vec::new(), ());
+    }
+    let situation = Situation::new(&settings.fixed, image, survey);
+    let mut moves = situation.moves_of(situation.decommissions());
+    if moves.is_empty() {
+        moves = situation.healing_moves();
+    }
+    if moves.is_empty() && spreads_replicas(settings, image) {
+        moves = if situation.is_ready_for_balancing() {
+            situation.balancing_moves()
+        } else {
+            situation.reversals()
+        };
     }
     let changes = moves.into_iter().take(RECORDS_PER_STEP_MAX);
-    let changes = changes.filter_map(|(topic, index, partition, replicas)| {
-        let mut update = PartitionUpdate::with_topic_settings(settings, image, topic, partition);
+    let changes = changes.filter_map(|(row, replicas)| {
+        let mut update =
+            PartitionUpdate::with_topic_settings(settings, image, row.topic, row.partition);
         update.start_reassignment(&replicas);
-        update.build_records(topic.id(), index)
+        update.build_records(row.topic.id(), row.index)
     });
-    changes.flatten().collect()
+    let records: Vec<Record> = changes.flatten().collect();
+    Decision {
+        is_last: records.is_empty(),
+        records,
+        outcome: (),
+    }
 }
 
 /// Checks that every replica on a broker that is being decommissioned can move to another broker.
@@ -82,104 +85,96 @@ pub(super) fn start_automatic_moves(
 /// # Errors
 /// Returns an error that names a partition for which too few brokers remain.
 pub fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
-    plan_moves(image, Extent::Needed, None).map(|_| ())
-}
-
-/// Whether all brokers are active, all replicas are in sync and intact, and no reassignment is in
-/// progress.
-fn is_ready_for_balancing(image: &MetadataImage) -> bool {
-    let mut partitions = image.topics().iter().flat_map(|topic| topic.partitions());
-    image.brokers().iter().all(|broker| broker.is_active())
-        && partitions.all(|(_, one)| {
-            let is_whole = one.isr.len() == one.replicas.len()
-                && !one.leader.is_some_and(|leader| one.is_damaged(leader));
-            is_whole && !one.is_reassigning()
-        })
-}
-
-fn plan_moves<'a>(
-    image: &'a MetadataImage,
-    extent: Extent,
-    sizes: Option<&LogSizes>,
-) -> Result<Vec<PlannedMove<'a>>, AlterConfigsError> {
-    let places = broker_places(image, &[Vacancy::Open]);
-    let leaves = |id: &BrokerId| {
-        places
-            .get(id)
-            .is_some_and(|place| place.room == Room::Leaving)
-    };
-    let is_due = extent == Extent::Even || places.keys().any(leaves);
-    if !image.supports(Feature::Reassignments) || !is_due {
-        return Ok(Vec::new());
+    if !image.leaving().any(|id| image.has_any_replica(id)) {
+        return Ok(());
     }
-    let mut all = Vec::new();
-    let mut topics = Vec::new();
-    for (number, topic) in image.topics().iter().enumerate() {
-        for (index, partition) in topic.partitions() {
-            let target = partition.replicas.iter().copied();
-            let mut target: Vec<_> = target
-                .filter(|id| !partition.removing_replicas.contains(id))
-                .collect();
-            if !target.iter().any(leaves) {
-                // Leave replicas on unregistered brokers out of the plan.
-                target.retain(|id| places.contains_key(id));
-            }
-            all.push((&**topic, index, &**partition, target));
-            topics.push(number);
+    let survey = Survey::default();
+    let situation = Situation::new(&StaticConfig::default(), image, &survey);
+    let mut places = situation.places();
+    // A broker whose disks are full counts, because the decommission can wait for space there.
+    for broker in image.brokers().iter().filter(|it| it.is_active()) {
+        if let Some(place) = places.get_mut(&broker.id)
+            && place.room == Room::Closed
+            && image.vacancy(broker.id) == Vacancy::Full
+        {
+            place.room = Room::Open;
         }
     }
-    let movable = all
-        .iter()
-        .zip(topics)
-        .map(|((topic, index, _, target), number)| Movable {
-            topic: number,
-            factor: target.len(),
-            // The factor stays, so no replica is dropped.
-            out_of_sync: Vec::new(),
-            replicas: target.clone(),
-            bytes: sizes
-                .and_then(|sizes| sizes.get(&(topic.id(), *index)))
-                .copied()
-                .unwrap_or(0),
-        });
-    let movable: Vec<_> = movable.collect();
-    // If too few brokers have free space, plan again and include brokers with full disks. A move to
-    // such a broker waits until space is freed there.
-    let with_full = || broker_places(image, &[Vacancy::Open, Vacancy::Full]);
-    let planned =
-        plan(&places, &movable, extent).or_else(|_| plan(&with_full(), &movable, Extent::Needed));
-    let planned = planned.map_err(|error| {
-        let partition = all.get(error.partition);
-        let partition = partition.map(|(topic, index, ..)| format!("{}-{index}", topic.name()));
+    let planned = plan(&places, &situation.leaving_partitions(), Extent::Needed);
+    planned.map(drop).map_err(|error| {
+        let row = situation.rows.get(error.partition);
         AlterConfigsError::NoRoom {
-            partition: partition.unwrap_or_default(),
+            partition: row.map(ToString::to_string).unwrap_or_default(),
             factor: error.factor,
             there: error.there,
         }
-    })?;
-    let moved = planned.into_iter().filter_map(|one| {
-        let (topic, index, partition, _) = all.get(one.partition)?;
-        Some((*topic, *index, *partition, one.replicas))
-    });
-    Ok(moved.collect())
+    })
 }
 
-/// For each broker, its rack and whether it can take replicas. Includes decommissioned brokers that
-/// are already unregistered.
-fn broker_places(image: &MetadataImage, usable: &[Vacancy]) -> BTreeMap<BrokerId, Place> {
-    let gone = image.leaving().map(|id| {
-        let rack = None;
-        let room = Room::Leaving;
-        (id, Place { rack, room })
-    });
-    let places = image.brokers().iter().map(|broker| {
-        let room = match image.assignments(broker.id) {
-            Assignments::Nothing => Room::Leaving,
-            _ if broker.is_active() && usable.contains(&image.vacancy(broker.id)) => Room::Open,
-            _ => Room::Closed,
+impl<'a> Situation<'a> {
+    /// The moves that decommissions need now.
+    pub(crate) fn decommissions(&self) -> Draft {
+        let image = self.image;
+        if !image.leaving().any(|id| image.has_any_replica(id)) {
+            return Draft::default();
+        }
+        draft(&self.places(), &self.leaving_partitions(), Extent::Needed)
+    }
+
+    /// All partitions, prepared so that only those of decommissions change.
+    fn leaving_partitions(&self) -> Vec<ottla_balance::Movable> {
+        let partitions = self.rows.iter().map(|row| {
+            let mut movable = self.movable(row);
+            if row.partition.replicas.iter().any(|id| self.is_leaving(*id)) {
+                movable
+                    .unusable
+                    .extend(self.hopeless_targets(row.partition));
+            } else {
+                // The planner would replace a replica on an unregistered broker.
+                let brokers = self.image.brokers();
+                movable.replicas.retain(|id| brokers.find(*id).is_some());
+                movable.factor = movable.replicas.len();
+            }
+            movable
+        });
+        partitions.collect()
+    }
+
+    /// Whether all replicas are in sync and intact, no reassignment is in progress, and all brokers
+    /// are active and measured. A fenced broker without replicas or a vote does not count.
+    fn is_ready_for_balancing(&self) -> bool {
+        let are_brokers_ready = self.image.brokers().iter().all(|it| {
+            let is_needed =
+                self.image.has_any_replica(it.id) || self.survey.voters.contains(&it.id);
+            (it.is_active() && !self.is_unmeasured(it.id)) || (it.is_fenced && !is_needed)
+        });
+        let mut partitions = self.rows.iter().map(|row| row.partition);
+        self.survey.disks.is_some()
+            && are_brokers_ready
+            && partitions.all(|one| {
+                let is_whole = one.isr.len() == one.replicas.len()
+                    && !one.leader.is_some_and(|leader| one.is_damaged(leader));
+                is_whole && !one.is_reassigning()
+            })
+    }
+
+    fn balancing_moves(&self) -> Moves<'a> {
+        // An upgraded cluster copies nothing new until its operator turns healing on.
+        let extent = if self.heals {
+            Extent::Even
+        } else {
+            Extent::EvenLoad
         };
-        let rack = broker.rack.clone();
-        (broker.id, Place { rack, room })
-    });
-    gone.chain(places).collect()
+        let partitions: Vec<_> = self.rows.iter().map(|row| self.movable(row)).collect();
+        let mut moves = self.moves_of(draft(&self.places(), &partitions, extent));
+        // A move that changes only the preferred leader copies no data, so it does not count
+        // towards `CONCURRENT_MOVES_MAX`.
+        let mut copied = 0;
+        moves.retain(|(row, replicas)| {
+            let is_copied = replicas.iter().any(|id| !row.partition.has_replica(*id));
+            copied += usize::from(is_copied);
+            !is_copied || copied <= CONCURRENT_MOVES_MAX
+        });
+        moves
+    }
 }

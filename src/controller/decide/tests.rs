@@ -24,6 +24,7 @@ mod durability;
 mod elections;
 mod features;
 mod handover;
+mod healing;
 mod heartbeat;
 mod http_produce;
 mod isr;
@@ -33,6 +34,8 @@ mod recovery;
 mod security;
 mod throttles;
 mod topics;
+mod zoned;
+mod zones;
 
 pub(crate) fn broker(id: i32) -> BrokerId {
     BrokerId::from_wire(id).unwrap()

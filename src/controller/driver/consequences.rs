@@ -97,6 +97,11 @@ impl CommandEffects {
             before.ailment(id).is_some()
                 && place.is_some_and(|(broker, directory)| broker.is_online(directory))
         };
+        let unavailable = |partition: &PartitionImage| -> Vec<i32> {
+            let replicas = partition.replicas.iter();
+            let offline = replicas.filter(|id| before.is_unavailable(partition, **id));
+            offline.map(|id| id.get()).collect()
+        };
         for record in records {
             match record {
                 Record::PartitionChange(change) => {
@@ -125,9 +130,8 @@ impl CommandEffects {
                                 format!("{}-{index} moves from {from:?} to {to:?}", after.name());
                             let grows =
                                 || (to.len() > from.len()).then(|| "adds a replica".to_owned());
-                            found
-                                .moves
-                                .push((what, standing.purpose(&from, &to).or_else(grows)));
+                            let purpose = standing.purpose_beside(&from, &to, &unavailable(old));
+                            found.moves.push((what, purpose.or_else(grows)));
                         }
                     }
                 }
@@ -442,9 +446,11 @@ impl<Q, P> Driver<Q, P> {
             Command::AlterPartition(_) => ChangeCause::Leader,
             Command::AssignReplicas(_) => ChangeCause::Replica,
             Command::ReportDirectories(_) => ChangeCause::DiskSpace,
-            Command::Balance(_) | Command::ReturnLeaders(_) | Command::EndThrottles => {
-                ChangeCause::Preferred
-            }
+            Command::Balance(_)
+            | Command::MoveReplicas(_)
+            | Command::BalanceLeaders
+            | Command::ReturnLeaders(_)
+            | Command::EndThrottles => ChangeCause::Preferred,
             Command::RecoverPartitions(command) if !command.is_chosen => ChangeCause::Recovery,
             Command::RecoverPartitions(_)
             | Command::ElectReplica(_)
@@ -486,6 +492,10 @@ fn replicas_except(partition: &PartitionImage, some: &[BrokerId]) -> Vec<i32> {
 fn replica_distribution(image: &MetadataImage) -> Standing {
     let mut standing = Standing::default();
     standing.leaving.extend(image.leaving().map(BrokerId::get));
+    let racks = image
+        .racks()
+        .filter_map(|(id, rack)| Some((id.get(), rack.clone()?)));
+    standing.racks.extend(racks);
     for (broker, load) in image.topics().loads() {
         if load.settled > 0 {
             standing.replicas.insert(broker.get(), load.settled);

@@ -7,7 +7,6 @@
 //! - Fencing has the highest priority, followed by the other urgent commands and then by admin
 //!   requests.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage};
@@ -15,12 +14,11 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 
 use super::group::queue_up;
-use super::large::run_blocking;
 use super::watch::ProbeResult;
 use super::{Driver, Quorum};
 use crate::Command;
 use crate::command::{BrokerState, ChangeBroker};
-use crate::decide::{check_leaving, spreads_replicas};
+use crate::decide::spreads_replicas;
 use crate::handle::{REQUEST_QUEUE_CAPACITY, Request, SuspectedBroker};
 use crate::probe::Prober;
 
@@ -120,7 +118,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     /// Runs the periodic balancing check if it is due:
     ///
-    /// - Queues a `Balance` command if the metadata or the log sizes have changed since the last
+    /// - Queues a balancing command if the metadata or the log sizes have changed since the last
     ///   balancing.
     /// - Queues the unregistration of each broker whose decommissioning is complete.
     fn run_balancing_check_if_due(&mut self) {
@@ -132,8 +130,12 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.next_balance_at = now.saturating_add(self.balance_interval(&image));
         let sizes = self.log_sizes.borrow().clone();
         if self.last_balance_inputs != Some((image.version(), sizes.clone())) {
-            self.waiting
-                .push_back(Request::without_responder(Command::Balance(sizes)));
+            let command = if self.moves_replicas {
+                Command::Balance(sizes)
+            } else {
+                Command::BalanceLeaders
+            };
+            self.waiting.push_back(Request::without_responder(command));
         }
         for broker in image.leaving().filter_map(|id| image.brokers().find(id)) {
             if !image.has_any_replica(broker.id) && !self.quorum.has_vote(broker.id) {
@@ -142,27 +144,6 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 self.queue_broker_change(broker.id, broker.epoch, to);
             }
         }
-    }
-
-    /// Logs why a decommissioning is blocked, whenever the reason changes.
-    pub(super) async fn warn_if_decommission_is_blocked(&mut self, image: &Arc<MetadataImage>) {
-        let mut obstacle = None;
-        if image.leaving().any(|broker| image.has_any_replica(broker)) {
-            // Run the check on another thread, because it can be slow: it plans the moves of all
-            // partitions.
-            let image = image.clone();
-            let checked = run_blocking(move || check_leaving(&image)).await;
-            obstacle = checked.err().map(|error| error.to_string());
-        }
-        if let Some(obstacle) = obstacle
-            .as_ref()
-            .filter(|_| obstacle != self.decommission_error)
-        {
-            tracing::warn!(
-                "cannot move replicas off the brokers that are being decommissioned: {obstacle}"
-            );
-        }
-        self.decommission_error = obstacle;
     }
 
     /// The interval between balancing checks for the cluster state in `image`.

@@ -368,6 +368,9 @@ impl MetadataImage {
             Arc::make_mut(&mut self.conditions).throttles =
                 super::move_throttles::ReassignmentThrottlesImage::default();
         }
+        if lacks(Feature::SpreadVotes) {
+            self.nodes.remove_pins();
+        }
         if lacks(Feature::Checkups) {
             self.conditions = Arc::default();
         }

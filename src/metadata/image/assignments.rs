@@ -2,7 +2,7 @@
 //!
 //! It is a dynamic config of the broker, so it persists after the broker has been unregistered.
 
-use crate::{BrokerId, MetadataImage};
+use crate::{BrokerId, MetadataImage, PartitionImage};
 
 /// The name of the per-broker dynamic config that holds the broker's `Assignments`.
 pub const ASSIGNMENTS: &str = "broker.assignments";
@@ -48,6 +48,22 @@ impl MetadataImage {
     pub fn leaving(&self) -> impl Iterator<Item = BrokerId> {
         let limited = self.configs().brokers();
         limited.filter(|broker| self.assignments(*broker) == Assignments::Nothing)
+    }
+
+    /// Whether the replica's broker is down or cannot use it. A damaged replica is in use.
+    pub fn is_unavailable(&self, partition: &PartitionImage, broker: BrokerId) -> bool {
+        let running = self.brokers().find(broker).filter(|it| !it.is_fenced);
+        let place = running.zip(partition.directory_of(broker));
+        place
+            .is_none_or(|(it, directory)| !it.is_online(directory) && !partition.is_damaged(broker))
+    }
+
+    /// Whether a move other than a decommission is replacing an unavailable replica. The metadata
+    /// do not record who started a move, so every such move counts as healing.
+    pub fn is_being_healed(&self, partition: &PartitionImage) -> bool {
+        let removing = || partition.removing_replicas.iter();
+        removing().any(|id| self.is_unavailable(partition, *id))
+            && removing().all(|id| self.assignments(*id) != Assignments::Nothing)
     }
 
     /// Whether the broker holds at least one replica.

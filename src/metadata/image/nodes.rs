@@ -4,9 +4,10 @@
 //! - It is only a broker, or only a controller.
 //! - It was explicitly chosen as a voter, or excluded from the voters.
 
+use crate::image::Assignments;
 use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
-use crate::node::NodeRecord;
+use crate::node::{NodeRecord, Seat};
 use crate::{BrokerId, MetadataImage};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -26,6 +27,13 @@ impl NodesImage {
             .digest
             .wrapping_sub(of(old.as_ref()))
             .wrapping_add(of(value));
+    }
+
+    pub(super) fn remove_pins(&mut self) {
+        let before = self.by_id.clone();
+        for (node, record) in before.iter() {
+            self.set(*node, record.without_pin().as_ref());
+        }
     }
 
     /// The digest of the `NodeRecord`s, or `None` if there are none. In that case they add nothing
@@ -59,6 +67,20 @@ impl MetadataImage {
     /// number of brokers.
     pub fn has_separate_controllers(&self) -> bool {
         self.nodes().any(|(_, node)| !node.is_broker)
+    }
+
+    /// Each broker and each controller-only node, with its rack.
+    pub fn racks(&self) -> impl Iterator<Item = (BrokerId, &Option<String>)> {
+        let brokers = self.brokers().iter().map(|it| (it.id, &it.rack));
+        let controllers = self.nodes().filter(|(_, node)| !node.is_broker);
+        brokers.chain(controllers.map(|(id, node)| (id, &node.rack)))
+    }
+
+    /// Whether the node has the controller role, and was neither decommissioned nor removed from
+    /// the voters.
+    pub fn may_vote(&self, node: BrokerId) -> bool {
+        let is_allowed = |it: &NodeRecord| it.is_controller && it.seat != Seat::Withdrawn;
+        self.assignments(node) != Assignments::Nothing && self.node(node).is_none_or(is_allowed)
     }
 
     /// All stored `NodeRecord`s, in the order of node ids.

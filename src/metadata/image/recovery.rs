@@ -21,7 +21,7 @@ use ottla_storage::time::WallMillis;
 use crate::feature::Feature;
 use crate::ids::{DIRECTORY_UNASSIGNED, Incarnation, Location};
 use crate::image::{ASSIGNMENTS, Assignments, MetadataImage, Rejection, TopicImage, squashed_name};
-use crate::node::Seat;
+use crate::node::{NodeRecord, Seat};
 use crate::record::{FEATURE, PartitionState, Record, Resource};
 use crate::remote::GENERATION_MARGIN;
 use crate::{BrokerEpoch, BrokerId, PartitionIndex, TopicId, epochs, is_internal};
@@ -228,6 +228,8 @@ impl QuorumRecovery {
                 value.seat = Seat::Automatic;
                 value.is_controller = true;
             }
+            // A lost node must not hold a place among the new voters.
+            Record::Node { value, .. } => *value = value.as_ref().and_then(NodeRecord::without_pin),
             Record::StoreHistory(history) => history.stamp = None,
             // `is_held` stops the deletion of unreferenced objects in the object store. An object
             // may be unreferenced only because the metadata about its upload was lost, and it may

@@ -522,6 +522,22 @@ fn syncs_need_version_25_and_keep_their_golden_bytes() {
 }
 
 #[test]
+fn pinned_voters_need_version_27_and_keep_their_golden_bytes() {
+    let value = Some(NodeRecord {
+        seat: crate::node::Seat::Pinned,
+        ..Default::default()
+    });
+    let entry = Entry {
+        decided_on: 3,
+        records: vec![Record::Node { node: 2, value }],
+    };
+    let golden = include_bytes!("golden-v27.bin");
+    assert_eq!(entry.clone().encode(27).unwrap(), golden);
+    assert_eq!(Entry::decode(golden).unwrap(), entry);
+    assert_eq!(entry.encode(26), Err(PINS_UNSUPPORTED_ERROR));
+}
+
+#[test]
 fn leader_handovers_need_version_19_and_keep_their_golden_bytes() {
     let handovers = [true, false].map(|is_asked| Record::Handover {
         topic: [3; 16],

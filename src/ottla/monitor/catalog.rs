@@ -214,6 +214,10 @@ metrics! {
             = "Partitions without a leader. Nodes other than the controller report 0.";
         Imbalanced: gauge [] ottla_cluster_imbalanced_partitions kafka_controller_kafkacontroller_preferredreplicaimbalancecount
             = "Partitions whose leader is not the preferred (first) replica. Nodes other than the controller report 0.";
+        LossStopsQuorum: gauge [kind name] ottla_cluster_loss_stops_quorum
+            = "1 if the quorum would have no majority without this `node` or `rack`. Only the controller reports this.";
+        LossStopsPartitions: gauge [kind name] ottla_cluster_loss_stops_partitions
+            = "Partitions that would refuse writes without this `node` or `rack`. Only the controller reports this.";
         Brokers: gauge [] kafka_brokers
             = "Brokers that are not fenced. Only the controller reports this.";
         BrokerInfo: gauge [id address] kafka_broker_info

@@ -50,6 +50,20 @@ pub(super) fn of_node(page: &mut Page, broker: &Broker) {
     page.set(Metric::FencedBrokers, fenced.len());
     if is_controller {
         page.set(Metric::Brokers, active.len());
+        for outage in broker.outages().iter() {
+            let kind = outage.loss.kind();
+            let name = outage.loss.name();
+            page.add(
+                Metric::LossStopsQuorum,
+                &[&kind, &name],
+                outage.stops_quorum,
+            );
+            page.add(
+                Metric::LossStopsPartitions,
+                &[&kind, &name],
+                outage.partitions.len(),
+            );
+        }
     }
     for (id, endpoint) in active
         .iter()

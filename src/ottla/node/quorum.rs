@@ -28,10 +28,10 @@ use super::broker_calls::BrokerCallService;
 use super::controller_role::QuorumRelayClient;
 use super::directories::{Directories, format_cluster_id};
 use super::identity::QuorumListener;
-use super::log_sizes;
 use super::old_brokers::StoredRegistrations;
 use super::old_secrets::ObsoleteSecretEraser;
 use super::probe::TcpProber;
+use super::surveyor::Surveyor;
 use super::{Disks, Ending, StartError, StopChannel};
 use crate::broker::admin::Admin;
 use crate::broker::controller_channel::ControllerChannel;
@@ -479,16 +479,16 @@ async fn start_member(
     ));
     task::spawn_local(secret_eraser.run(member.raft.clone(), mirror_writes));
     let quorum = RaftQuorum::new(member.raft.clone());
-    let (measured, sizes) = watch::channel(None);
-    task::spawn_local(log_sizes::run(
-        member.raft.clone(),
-        publisher.clone(),
-        settings.clone(),
-        brokers,
-        measured,
-    ));
+    let surveyor = Surveyor {
+        raft: member.raft.clone(),
+        metadata: publisher.clone(),
+        controller: controller.clone(),
+        settings: settings.clone(),
+        peers: brokers,
+    };
+    task::spawn_local(surveyor.run());
     let driver = Driver::new(node, settings, quorum, publisher, requests, TcpProber);
-    let deciding = driver.counting(counters).with_sizes(sizes).run();
+    let deciding = driver.counting(counters).without_moves().run();
     task::spawn_local(steps::timed("the controller's decisions", deciding));
     let handles = QuorumThreadHandles {
         cluster: member.cluster,

@@ -80,7 +80,8 @@ impl QuorumHandle {
     /// Called before a shutdown.
     pub async fn transfer_leadership_at_shutdown(self) {
         let metrics = self.metrics();
-        let successor = self.0.voter_selection_input().successor(&metrics);
+        let (seating, _) = self.0.voter_selection_input();
+        let successor = seating.successor(&metrics);
         let Some(to) = successor.filter(|_| metrics.leader == Some(metrics.node)) else {
             return;
         };
@@ -103,7 +104,8 @@ impl MembershipManager {
                 .barrier()
                 .await
                 .map_err(|_| OrderError::NotLeader)?;
-            order.check(&self.raft.metrics(), &self.voter_selection_input())
+            let (seating, _) = self.voter_selection_input();
+            order.check(&self.raft.metrics(), &seating)
         };
         let heard_by = Instant::now() + ORDER_RETRY_WINDOW;
         let node = loop {
@@ -120,7 +122,7 @@ impl MembershipManager {
             }
         };
         let seat = match order {
-            Order::Add { .. } => Seat::Promised,
+            Order::Add { .. } => Seat::Pinned,
             Order::Remove { .. } => Seat::Withdrawn,
             Order::Transfer { .. } => return self.raft.transfer(node).await,
         };
@@ -137,7 +139,7 @@ impl MembershipManager {
             let metrics = self.raft.metrics();
             let is_settled =
                 metrics.voter_sets.len() == 1 && metrics.membership_at <= metrics.applied;
-            if is_settled && metrics.voters.contains_key(&node) == (seat == Seat::Promised) {
+            if is_settled && metrics.voters.contains_key(&node) == seat.is_promised() {
                 return Ok(());
             }
             sleep(ORDER_POLL_INTERVAL).await;

@@ -9,7 +9,7 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::node::{NodeRecord, Seat};
 use ottla_metadata::{BrokerId, Publisher};
 use ottla_platform::collect::CollectTree as _;
-use ottla_raft::members::Seating;
+use ottla_raft::members::{Seating, Spreading};
 use ottla_raft::{Metrics, NodeId};
 
 use super::MembershipManager;
@@ -42,7 +42,7 @@ impl NodeRegistry {
             .collect()
     }
 
-    pub(super) fn voter_selection_input(&self) -> Seating {
+    pub(super) fn voter_selection_input(&self) -> (Seating, Spreading) {
         let image = self.metadata.load();
         let those = |is_one: fn(&NodeRecord) -> bool| {
             image
@@ -51,22 +51,23 @@ impl NodeRegistry {
                 .map(|(id, _)| node_id(id))
                 .collect_tree()
         };
-        let racks = image
-            .brokers()
-            .iter()
-            .map(|broker| (broker.id, &broker.rack));
-        let racks = racks.chain(image.nodes().map(|(id, it)| (id, &it.rack)));
-        Seating {
+        let mut spreading = Spreading::default();
+        spreading.moves_votes = image.supports(Feature::SpreadVotes);
+        spreading.controllers_only = those(|it| !it.is_broker);
+        spreading.pinned = those(|it| it.seat == Seat::Pinned);
+        let seating = Seating {
             brokers_only: those(|it| !it.is_controller),
             joined: those(|it| it.has_joined),
-            promised: those(|it| it.seat == Seat::Promised),
+            promised: those(|it| it.seat.is_promised()),
             can_promise: image.supports(Feature::Nodes),
             withdrawn: those(|it| it.seat == Seat::Withdrawn),
-            racks: racks
+            racks: image
+                .racks()
                 .filter_map(|(id, rack)| Some((node_id(id), rack.clone()?)))
                 .collect_tree(),
             ..Seating::default()
-        }
+        };
+        (seating, spreading)
     }
 
     /// Marks the dead nodes that are listed in the cluster metadata as leaving, by adding them to
@@ -86,7 +87,7 @@ impl NodeRegistry {
             let node = node_id(id);
             let is_needed = image.brokers().find(id).is_some()
                 || metrics.voters.contains_key(&node)
-                || record.seat == Seat::Promised;
+                || record.seat.is_promised();
             if !is_needed
                 && (seating.dead.contains(&node) || seating.leaving.members.contains(&node))
             {

@@ -326,6 +326,25 @@ codes! {
         /// The mirror of a standby is paused, so a failover would lose everything since the pause.
         StandbyPaused "standby-paused"
             "run `ottla mirror resume`";
+        /// The cluster has three or more racks, and the loss of one would stop the quorum, or
+        /// partitions with three or more replicas.
+        RackCritical "rack-critical"
+            "spread the voters with `ottla quorum add` and `remove`, and the replicas with `ottla reassign plan --balance`";
+        /// The controller is replacing unavailable replicas, or will begin at the time that the
+        /// message gives.
+        HealingPending "healing-pending"
+            "start or repair the broker, or let healing finish; `ottla broker drain` keeps a broker's replicas during long maintenance";
+        /// The controller will not replace some unavailable replicas. The message gives the reason.
+        HealingBlocked "healing-blocked"
+            "start or repair the broker, or remove the obstacle; see docs/zones.md";
+        /// A move's target is down or its disk is full or has failed, or a decommission has no
+        /// destination for some replicas.
+        MoveBlocked "move-blocked"
+            "start or repair the broker that the moves wait for, add a broker, or run `ottla reassign cancel`";
+        /// A broker has been down for `balance.repair.after.ms`, or for 30 minutes if healing is
+        /// off. Moves no longer wait for it.
+        BrokerLost "broker-lost"
+            "start the node, or run `ottla broker decommission` if it is gone for good";
     }
 }
 

@@ -7,7 +7,7 @@ use crate::lab::{Lab, PATIENCE, at, named, until};
 
 impl Lab {
     /// How a node with the data directory of `number` joins through node 1.
-    fn joiner(&self, number: i32) -> NodeCommand {
+    pub(super) fn joiner(&self, number: i32) -> NodeCommand {
         self.command(number, "")
             .arguments(["--join", &self.quorum[0].to_string()])
     }

@@ -7,6 +7,9 @@ use std::str::FromStr;
 
 use anyhow::{Context as _, Result, ensure};
 use ottla_config::{Bracketed, REMOTE_STORAGE_URL};
+use ottla_platform::collect::CollectTree as _;
+use ottla_raft::NodeId;
+use ottla_raft::members::choose_voters;
 use ottla_security::authority::is_host;
 use serde::{Deserialize, Serialize};
 
@@ -25,21 +28,28 @@ const RESERVED: [&str; 6] = [
     keys::TRUST_STORE,
 ];
 
-/// `HOST` or `ID@HOST` on the command line.
+/// `HOST` or `ID@HOST` on the command line, optionally followed by `=RACK`.
 #[derive(Clone, Debug)]
 pub(super) struct Host {
     id: Option<i32>,
     name: String,
+    rack: Option<String>,
 }
 
 impl FromStr for Host {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (text, rack) = match text.split_once('=') {
+            Some((_, rack)) if rack.trim().is_empty() => return Err("expected a rack after the ="),
+            Some((host, rack)) => (host, Some(rack.trim().to_owned())),
+            None => (text, None),
+        };
         let Some((id, name)) = text.split_once('@') else {
             return Ok(Self {
                 id: None,
                 name: host_name(text)?,
+                rack,
             });
         };
         Ok(Self {
@@ -48,6 +58,7 @@ impl FromStr for Host {
                     .map_err(|_| "expected the node's number before the @")?,
             ),
             name: host_name(name)?,
+            rack,
         })
     }
 }
@@ -68,6 +79,8 @@ pub(super) struct Node {
     pub(super) port: u16,
     pub(super) quorum_port: u16,
     pub(super) http_port: u16,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) rack: Option<String>,
 }
 
 impl Node {
@@ -118,7 +131,7 @@ impl Node {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Layout {
-    /// In the order in which they were added.
+    /// The founders, and then the others in the order in which they were added.
     pub(super) nodes: Vec<Node>,
     /// The highest node id ever used. It is kept when that node is removed, because a cluster
     /// refuses the id of a decommissioned node.
@@ -151,6 +164,9 @@ impl Layout {
         let mut next = self.clone();
         for host in &options.hosts {
             next.add(host, options)?;
+        }
+        if self.nodes.is_empty() {
+            next.put_founders_first();
         }
         let last = next.nodes.last().with_context(|| {
             format!("{directory} has no cluster yet: name the nodes, as in `ottla cluster init {directory} h1 h2 h3`")
@@ -186,6 +202,20 @@ impl Layout {
         Ok(next)
     }
 
+    /// Spreads the founders over the racks. A later run must not choose others, because they could
+    /// create a second cluster.
+    fn put_founders_first(&mut self) {
+        let id_of = |node: &Node| NodeId(node.id.unsigned_abs().into());
+        let all: Vec<_> = self.nodes.iter().map(id_of).collect();
+        let racks = self
+            .nodes
+            .iter()
+            .filter_map(|it| Some((id_of(it), it.rack.clone()?)));
+        let founders = choose_voters(BTreeSet::new(), &all, VOTERS_MAX, &racks.collect_tree());
+        self.nodes
+            .sort_by_key(|node| !founders.contains(&id_of(node)));
+    }
+
     fn set(&mut self, key: &str, value: &str) {
         if value.is_empty() {
             self.settings.remove(key);
@@ -195,7 +225,7 @@ impl Layout {
     }
 
     fn add(&mut self, host: &Host, options: &Options) -> Result<()> {
-        if let Some(known) = self.nodes.iter().find(|it| it.host == host.name) {
+        if let Some(known) = self.nodes.iter_mut().find(|it| it.host == host.name) {
             ensure!(
                 host.id.is_none_or(|id| id == known.id) && known.with(options) == *known,
                 "{} is already node {}, with another id, port or data directory: to change it, edit {}",
@@ -203,6 +233,9 @@ impl Layout {
                 known.id,
                 directory::MANIFEST
             );
+            if host.rack.is_some() {
+                known.rack.clone_from(&host.rack);
+            }
             return Ok(());
         }
         let highest_id = self.nodes.iter().map(|it| it.id).max().max(self.highest_id);
@@ -210,16 +243,19 @@ impl Layout {
             .id
             .unwrap_or_else(|| highest_id.map_or(1, |it| it.saturating_add(1)));
         self.highest_id = highest_id.max(Some(id));
+        let rack = host.rack.clone();
         let host = host.name.clone();
         let node = match self.nodes.last() {
             Some(before) => Node {
                 id,
                 host,
+                rack,
                 ..before.clone()
             },
             None => Node {
                 id,
                 host,
+                rack,
                 data: DEFAULT_DATA.to_owned(),
                 port: 9092,
                 quorum_port: 9093,
@@ -283,6 +319,30 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn only_the_first_run_chooses_the_founders_by_their_racks() {
+        for (runs, founders) in [
+            ("a=x b=x c=y d=y e=z f=z", [1, 3, 5]),
+            ("a=x b=x c=x 9@d=y", [1, 2, 9]),
+            ("a b c d", [1, 2, 3]),
+            ("a b c d; a=x b=x c=y d=z", [1, 2, 3]),
+            ("a=x b=x c=y; d=z", [1, 2, 3]),
+        ] {
+            let layout = after(runs).unwrap();
+            assert!(
+                layout.voters().iter().map(|it| it.id).eq(founders),
+                "{runs}"
+            );
+        }
+        let nodes = after("a b=Y; a=x b c").unwrap().nodes;
+        assert!(
+            nodes
+                .iter()
+                .map(|it| it.rack.as_deref())
+                .eq([Some("x"), Some("Y"), None])
+        );
+    }
+
+    #[test]
     fn a_cluster_that_began_alone_keeps_waiting_for_the_disk() {
         for (runs, waits) in [
             ("a", true),
@@ -303,6 +363,7 @@ pub(super) mod tests {
         for (runs, cause) in [
             ("--renew", "has no cluster yet"),
             ("a:9092", "--port sets the port"),
+            ("a=", "expected a rack"),
             ("../a", "expected a host name"),
             ("a; renew", "write --renew"),
             ("secrets", "cannot be called"),

@@ -45,6 +45,11 @@ impl<'a> Outcome<'a> {
                 .warnings
                 .push("two nodes cannot survive the loss of one: add a third".to_owned());
         }
+        if layout.nodes.iter().any(|it| it.rack.is_some()) {
+            for Node { host, .. } in layout.nodes.iter().filter(|it| it.rack.is_none()) {
+                outcome.warnings.push(format!("{host} has no rack, unlike other nodes: run this command again with {host}=RACK"));
+            }
+        }
         outcome.add_updates(known);
         outcome.add_starts(added);
         if known.is_empty() {

@@ -51,10 +51,14 @@ fn add_identity(file: &mut Properties, layout: &Layout, node: &Node) {
             format!(":{port}")
         }
     };
-    file.section(&format!(
-        "The node on {}, from `ottla cluster init`. Add broker.rack to name its zone.",
-        node.host
-    ));
+    let title = format!("The node on {}, from `ottla cluster init`.", node.host);
+    match &node.rack {
+        Some(rack) => {
+            file.section(&title);
+            file.set("broker.rack", rack);
+        }
+        None => file.section(&format!("{title} Add broker.rack to name its zone.")),
+    }
     file.set("node.id", node.id);
     file.set("log.dirs", &node.data);
 

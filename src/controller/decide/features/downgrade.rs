@@ -3,7 +3,7 @@
 
 use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_config::registry::{self, is_topic_setting};
-use ottla_config::{agreement, http_produce, share};
+use ottla_config::{agreement, healing, http_produce, share};
 use ottla_metadata::feature::{Feature, Usage};
 use ottla_metadata::image::Assignments;
 use ottla_metadata::record::Record;
@@ -101,8 +101,9 @@ fn check_feature_usage(image: &MetadataImage, usage: Usage, wanted: u16) -> Feat
         Usage::Mirrors => FeatureUsageResult::refuse_if(has_mirrors(image), E::HasMirrors),
         Usage::ObjectStore => FeatureUsageResult::refuse_if(uses_object_store(image), E::HasRemote),
         Usage::SafestSettings => {
-            let deleting = agreement::differences(image)
-                .find(|it| it.used.is_some() && it.name != agreement::SIDELINE_ENABLE);
+            let deleting = agreement::differences(image).find(|it| {
+                it.used.is_some() && ![agreement::SIDELINE_ENABLE, healing::KEY].contains(&it.name)
+            });
             FeatureUsageResult::without_removals(
                 deleting.map(|it| E::SettingsDiffer { setting: it.name }),
             )
@@ -112,7 +113,7 @@ fn check_feature_usage(image: &MetadataImage, usage: Usage, wanted: u16) -> Feat
             FeatureUsageResult::refuse_if(has_topic, E::LosesTransactions)
         }
         Usage::NodeRecords => {
-            let first = image.nodes().next();
+            let first = image.nodes().find(|(_, it)| it.without_pin().is_some());
             FeatureUsageResult::without_removals(first.map(|(node, _)| E::HasNodeRecord { node }))
         }
         Usage::Cordons => {
@@ -168,7 +169,8 @@ fn check_feature_usage(image: &MetadataImage, usage: Usage, wanted: u16) -> Feat
             image.move_throttles().next().is_some(),
             E::LosesMoveThrottles,
         ),
-        Usage::HttpProduce => check_http_produce_setting(image),
+        Usage::HttpProduce => check_switch(image, http_produce::KEY, "off", E::LosesHttpProduce),
+        Usage::Healing => check_switch(image, healing::KEY, healing::OFF, E::LosesHealing),
     }
 }
 
@@ -268,20 +270,22 @@ fn check_schema_registry_settings(image: &MetadataImage) -> FeatureUsageResult {
     found
 }
 
-/// Checks the setting `http.produce` before a downgrade that would remove it. A safe downgrade is
+/// Checks the cluster setting `key` before a downgrade that would remove it. A safe downgrade is
 /// refused if the setting has a value other than `off`. That value is exempt because an upgrade
 /// sets it automatically.
-fn check_http_produce_setting(image: &MetadataImage) -> FeatureUsageResult {
+fn check_switch(
+    image: &MetadataImage,
+    key: &str,
+    off: &str,
+    refusal: FeatureErrorKind,
+) -> FeatureUsageResult {
     let values = image.cluster_overrides();
-    let Some(value) = values.and_then(|it| it.get(http_produce::KEY)) else {
+    let Some(value) = values.and_then(|it| it.get(key)) else {
         return FeatureUsageResult::default();
     };
     FeatureUsageResult {
-        refusal: (value != "off").then_some(FeatureErrorKind::LosesHttpProduce),
-        removals: vec![config_removal_record(
-            &ConfigResource::Cluster,
-            http_produce::KEY,
-        )],
+        refusal: (value != off).then_some(refusal),
+        removals: vec![config_removal_record(&ConfigResource::Cluster, key)],
     }
 }
 

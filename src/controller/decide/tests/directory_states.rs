@@ -24,7 +24,7 @@ fn directory_report(world: &TestCluster, id: u8, vacancy: Vacancy) -> Command {
     })
 }
 
-fn report_disk_state(world: &mut TestCluster, id: u8, vacancy: Vacancy) {
+pub(super) fn report_disk_state(world: &mut TestCluster, id: u8, vacancy: Vacancy) {
     let outcome = world.run(directory_report(world, id, vacancy));
     assert_eq!(outcome, Outcome::ReportDirectories(Ok(())));
 }

@@ -69,6 +69,7 @@ fn downgrade_cases() -> Vec<DowngradeCase> {
         loss(Usage::SecurityRecords, 4, E::LosesSecurity),
         loss(Usage::HttpProduce, 22, E::LosesHttpProduce),
         loss(Usage::MoveThrottles, 24, E::LosesMoveThrottles),
+        loss(Usage::Healing, 27, E::LosesHealing),
     ]
 }
 
@@ -180,6 +181,11 @@ fn start_using_feature(world: &mut TestCluster, usage: Usage) {
                 Some(throttle),
             )]);
         }
+        Usage::Healing => world.apply(vec![config_record(
+            Resource::Cluster,
+            "balance.repair.after.ms",
+            "60000",
+        )]),
         Usage::HttpProduce => {
             world.apply(vec![config_record(Resource::Cluster, "http.produce", "on")]);
         }

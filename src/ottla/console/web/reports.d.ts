@@ -24,6 +24,7 @@ export interface Partition {
 export interface Description { name: string; configs: Setting[]; partitions: Partition[] }
 export interface Broker { id: number; rack: string | null; host: string; port: number; state: string; assignments: string; controller: boolean; leaders: number; replicas: number; release: string | null }
 export interface Directory { path: string; error: string | null; cordoned: boolean; log_bytes: number; free_bytes: number | null; total_bytes: number | null }
+export interface Loss { kind: string; name: string; stops_quorum: boolean; stopped_partitions: number; partitions: string[] }
 export interface Offsets { start_offset: number; end_offset: number }
 export interface DamagedReplica { topic: string; partition: number; broker: number; state: string; missing: Offsets[]; lost: Offsets[] }
 export interface Problem { code: string; severity: string; node: number | null; affects: string[]; since_ms: number; message: string; cure: string }
@@ -72,6 +73,7 @@ export interface Reports {
     cluster_id: string; controller: number | null; topics: number; partitions: number; problems: Problem[]; not_checked: { node: number | null; reason: string }[];
     leaderless_partitions: number; under_min_isr_partitions: number; under_replicated_partitions: number;
     brokers: { id: number; host: string; port: number; fenced: boolean }[]; quorum: { members: Voter[] } | null;
+    survival: { checked_partitions: number; losses: Loss[] } | null;
     damaged_replicas: DamagedReplica[]; repairs: { broker: number; repaired_bytes: number; last_scrub_ms: number | null }[];
   };
   "cluster history": { step_ms: number; times_ms: number[]; series: Record<string, (number | null)[]>; events: Happening[]; warnings: string[] };
@@ -80,7 +82,7 @@ export interface Reports {
   "broker describe": Broker & { directories: Directory[] | null; topics: { name: string; replicas: number; bytes: number }[] };
   "broker config list": { settings: Setting[] };
   "reassign status": { moves: Move[]; directory_moves: DirectoryMove[]; throttle_bytes: number | null };
-  "reassign plan": { moves: PlannedMove[]; bytes: number; estimated_seconds: number; problems: { topic: string; partition: number; message: string }[] };
+  "reassign plan": { moves: PlannedMove[]; bytes: number; estimated_seconds: number; warnings: string[]; problems: { topic: string; partition: number; message: string }[] };
   "mirror list": { mirrors: MirrorSummary[] };
   "mirror status": { mirrors: [Mirror] };
   "remote status": {

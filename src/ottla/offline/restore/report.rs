@@ -165,7 +165,7 @@ fn warnings(plan: &Plan<'_>, image: &MetadataImage, config: &NodeConfig) -> Resu
     }
     if config.rack.is_some() && count > 1 && plan.racks.is_empty() {
         warnings.push("replicas are placed without regard to racks. Restore with --racks, or spread them with \
-             `ottla reassign` after the start.".to_owned());
+             `ottla reassign plan --balance` after the start.".to_owned());
     }
     warnings.extend(mirrors::warnings(image, "--pause-mirrors"));
     Ok(warnings)

@@ -11,7 +11,7 @@ import { reassign } from "./reassign.js";
 import { brokerSettings } from "./settings.js";
 
 /** @import { Place } from "../dom.js" */
-/** @import { Broker, Directory, Log, Voter } from "../reports" */
+/** @import { Broker, Directory, Log, Loss, Voter } from "../reports" */
 /** @typedef {{ topic: string, partition: number, way: string, copied_bytes: number, total_bytes: number }} Moving */
 
 /** What it means if a broker's assignments are limited. */
@@ -66,6 +66,18 @@ function moves(place) {
 }
 
 /** @param {Place} place */
+function losses(place) {
+  const list = table((/** @type {Loss} */ loss) => `${loss.kind} ${loss.name}`, [
+    { title: "Without", value: (loss) => `${loss.kind} ${loss.name}` },
+    { title: "Quorum", value: (loss) => Number(loss.stops_quorum), show: (loss) => (loss.stops_quorum ? badge("stops", "bad") : badge("works", "good")) },
+    { title: "Stopped partitions", value: (loss) => loss.stopped_partitions, number: count },
+    { title: "For example", value: (loss) => loss.partitions.slice(0, 3).join(", "), wide: true },
+  ], { empty: "This is unknown, because the quorum does not describe its voters.", page: 12 });
+  const look = async () => list.set((await run("cluster status")).survival?.losses ?? []);
+  return panel(place, { title: "What a failure would stop", command: "ottla cluster status", pause: 15_000 }, look, list.node);
+}
+
+/** @param {Place} place */
 export function brokers(place) {
   const list = table((/** @type {Broker} */ one) => one.id, [
     { title: "Broker", value: (one) => one.id, show: (one) => [link(`Broker ${one.id}`, "brokers", one.id), one.controller && h("span", { class: "dim" }, " controller")] },
@@ -99,6 +111,7 @@ export function brokers(place) {
     moves(place),
     user.sees_cluster && panel(place, { title: "Disks", command: "ottla broker describe ID", pause: 15_000 }, lookAtDisks, directories.node),
     panel(place, { title: "Metadata quorum", command: "ottla quorum status", pause: 5000 }, async () => quorum.set((await run("cluster status")).quorum?.members ?? []), quorum.node),
+    user.sees_cluster && losses(place),
   );
 }
 

@@ -42,7 +42,8 @@ export function reassign() {
     const [problem] = plan.problems;
     if (problem) throw new Error(`${partitionKey(problem)} cannot move: ${problem.message}`);
     show(plan.moves);
-    fill(summary, `Partitions to change: ${count(planned.length)}. Copying ${bytes(plan.bytes)} takes about ${duration(1000 * plan.estimated_seconds)}.`);
+    fill(summary, `Partitions to change: ${count(planned.length)}. Copying ${bytes(plan.bytes)} takes about ${duration(1000 * plan.estimated_seconds)}.`,
+      plan.warnings.map((warning) => h("span", { class: "warn" }, ` Warning: ${warning}.`)));
     return "stay";
   });
 

@@ -1,0 +1,134 @@
+//! What the loss of each node and rack would stop now, for `ottla cluster status`.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use ottla_balance::survival::{Members, outages};
+use ottla_client::{Client, Cluster, Metadata};
+use ottla_metadata::BrokerId;
+use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::listing::listed;
+use serde::Serialize;
+
+use crate::facts;
+use crate::output::Table;
+use crate::quorum::Quorum;
+use crate::reassign::broker_ids;
+
+/// The most partitions that the JSON names for one loss.
+const NAMES_MAX: usize = 100;
+
+#[derive(Debug, Serialize)]
+pub(super) struct Survival {
+    /// The number of partitions that were checked: those whose settings the user may read.
+    checked_partitions: usize,
+    losses: Vec<Loss>,
+    /// Whether every node has a rack. Otherwise a rack may have more nodes than it seems to.
+    are_racks_known: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Loss {
+    /// `rack` or `node`
+    kind: &'static str,
+    name: String,
+    stops_quorum: bool,
+    stopped_partitions: usize,
+    /// The first of those partitions.
+    partitions: Vec<String>,
+    #[serde(skip)]
+    summary: String,
+}
+
+impl Survival {
+    /// `minimums` has each topic's `min.insync.replicas`. Returns `None` if a voter is no broker,
+    /// and the cluster does not report its rack.
+    pub(super) async fn query(
+        client: &mut Client,
+        cluster: &Cluster,
+        quorum: &Quorum,
+        metadata: &Metadata,
+        minimums: &BTreeMap<String, Option<usize>>,
+    ) -> Option<Self> {
+        let brokers = cluster.brokers.iter();
+        let mut racks: BTreeMap<_, _> = brokers.map(|it| (it.id, it.rack.clone())).collect_tree();
+        let voters = quorum.voters();
+        if !voters.iter().all(|id| racks.contains_key(id)) {
+            let positions = facts::positions(client).await?;
+            racks.extend(positions.into_iter().map(|it| (it.node, it.rack)));
+        }
+        let are_racks_known = racks.values().all(Option::is_some);
+        let racks = racks
+            .into_iter()
+            .filter_map(|(id, rack)| Some((BrokerId::from_wire(id)?, rack)));
+        let mut names = Vec::new();
+        let mut partitions = Vec::new();
+        for (name, topic) in &metadata.topics {
+            let Some(&Some(minimum)) = minimums.get(name) else {
+                continue;
+            };
+            for (index, one) in &topic.partitions {
+                let working = if one.leader.is_some() {
+                    broker_ids(&one.isr)
+                } else {
+                    Vec::new()
+                };
+                let factor = one.replicas.len().saturating_sub(one.adding.len());
+                partitions.push(Members::of_partition(working, factor, minimum));
+                names.push(format!("{name}-{index}"));
+            }
+        }
+        let quorum = Members::of_quorum(broker_ids(&quorum.answering_voters()), voters.len());
+        let losses = outages(&racks.collect_tree(), &quorum, &partitions)
+            .into_iter()
+            .map(|outage| {
+                let stopped = outage
+                    .partitions
+                    .iter()
+                    .filter_map(|position| names.get(*position));
+                Loss {
+                    kind: outage.loss.kind(),
+                    name: outage.loss.name(),
+                    stops_quorum: outage.stops_quorum,
+                    stopped_partitions: outage.partitions.len(),
+                    summary: listed(stopped.clone()),
+                    partitions: stopped.take(NAMES_MAX).cloned().collect(),
+                }
+            });
+        Some(Self {
+            checked_partitions: partitions.len(),
+            losses: losses.collect(),
+            are_racks_known,
+        })
+    }
+
+    /// Lists only the losses that would stop something.
+    pub(super) fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let losses = self.losses.iter();
+        let fatal: Vec<_> = losses
+            .filter(|it| it.stops_quorum || it.stopped_partitions > 0)
+            .collect();
+        if fatal.is_empty() {
+            let count = self.checked_partitions;
+            let what = if self.are_racks_known {
+                "node or rack"
+            } else {
+                "node"
+            };
+            return writeln!(
+                out,
+                "the quorum and {count} partitions survive the loss of any one {what}"
+            );
+        }
+        let mut table = Table::new(&["WITHOUT", "QUORUM", "STOPPED", "PARTITIONS"]);
+        for one in fatal {
+            table.row([
+                &format!("{} {}", one.kind, one.name),
+                &if one.stops_quorum { "stops" } else { "works" },
+                &one.stopped_partitions,
+                &one.summary,
+            ]);
+        }
+        table.write(out)
+    }
+}

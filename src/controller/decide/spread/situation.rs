@@ -1,0 +1,213 @@
+//! Joins the metadata with a survey, and puts both into the planner's terms.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use ottla_balance::{Draft, Movable, Place, Room};
+use ottla_config::{StaticConfig, healing};
+use ottla_metadata::ids::Location;
+use ottla_metadata::image::{Assignments, Vacancy};
+use ottla_metadata::{
+    BrokerId, BrokerImage, MetadataImage, PartitionImage, PartitionIndex, TopicImage,
+};
+
+use crate::PartitionKey;
+use crate::survey::{Survey, Trouble};
+
+/// The facts from which automatic moves are planned. The survey may be older than the image, so
+/// only the image says whether a trouble exists.
+pub(crate) struct Situation<'a> {
+    pub(crate) image: &'a MetadataImage,
+    pub(crate) survey: &'a Survey,
+    /// All partitions, at the positions that the planner uses.
+    pub(crate) rows: Vec<Row<'a>>,
+    pub(crate) heals: bool,
+    pub(crate) wait: Duration,
+}
+
+/// One partition. It is displayed by its name.
+#[derive(Clone, Copy)]
+pub(crate) struct Row<'a> {
+    topic_number: usize,
+    pub(crate) topic: &'a TopicImage,
+    pub(crate) index: PartitionIndex,
+    pub(crate) partition: &'a PartitionImage,
+}
+
+/// Partitions and their new target replicas.
+pub(super) type Moves<'a> = Vec<(Row<'a>, Vec<BrokerId>)>;
+
+impl Row<'_> {
+    fn key(&self) -> PartitionKey {
+        (self.topic.id(), self.index)
+    }
+}
+
+impl fmt::Display for Row<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic.name(), self.index)
+    }
+}
+
+/// The replicas that the partition has after its move, if any.
+pub(crate) fn final_replicas(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
+    let replicas = partition.replicas.iter().copied();
+    replicas.filter(|id| !partition.removing_replicas.contains(id))
+}
+
+/// The new replicas for which the partition's move waits.
+pub(crate) fn targets(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
+    let is_awaited = |id: &BrokerId| !partition.is_settled(*id) && !partition.isr.contains(id);
+    final_replicas(partition).filter(is_awaited)
+}
+
+/// The old replicas that the partition's move takes away.
+pub(crate) fn sources(partition: &PartitionImage) -> impl Iterator<Item = BrokerId> {
+    let removing = partition.removing_replicas.iter().copied();
+    removing.filter(|id| partition.is_settled(*id))
+}
+
+impl<'a> Situation<'a> {
+    pub(crate) fn new(fixed: &StaticConfig, image: &'a MetadataImage, survey: &'a Survey) -> Self {
+        let mut rows = Vec::new();
+        for (topic_number, topic) in image.topics().iter().enumerate() {
+            rows.extend(topic.partitions().map(|(index, partition)| Row {
+                topic_number,
+                topic,
+                index,
+                partition,
+            }));
+        }
+        let wait = healing::wait(fixed, image);
+        Self {
+            image,
+            survey,
+            rows,
+            heals: wait.is_some(),
+            wait: wait.unwrap_or(healing::WAIT_DEFAULT),
+        }
+    }
+
+    pub(crate) fn is_leaving(&self, id: BrokerId) -> bool {
+        self.image.assignments(id) == Assignments::Nothing
+    }
+
+    pub(crate) fn is_down(&self, id: BrokerId) -> bool {
+        self.image.brokers().find(id).is_none_or(|it| it.is_fenced)
+    }
+
+    /// Whether the disks were measured, but not this broker's.
+    pub(crate) fn is_unmeasured(&self, id: BrokerId) -> bool {
+        let disks = self.survey.disks.as_ref();
+        disks.is_some_and(|it| it.space(id).is_none())
+    }
+
+    /// What keeps a replica out of sync, if another broker would cure it. A replica that is offline
+    /// in a working directory has no such trouble: it may have stopped to protect its records, and
+    /// a move would delete them.
+    pub(crate) fn trouble(&self, partition: &PartitionImage, id: BrokerId) -> Option<Trouble> {
+        if partition.isr.contains(&id) {
+            return None;
+        }
+        if self.is_down(id) {
+            return Some(Trouble::Down);
+        }
+        let directory = partition.directory_of(id)?;
+        if !self.image.is_unavailable(partition, id) {
+            return self
+                .image
+                .is_full(id, Some(directory))
+                .then_some(Trouble::Full);
+        }
+        let disks = self.survey.disks.as_ref();
+        let has_failed = Location::of(directory) == Location::Directory
+            || disks.is_some_and(|it| it.failed.contains(&id));
+        has_failed.then_some(Trouble::Offline(directory))
+    }
+
+    /// How much longer moves wait for the end of a trouble.
+    pub(crate) fn remaining(&self, id: BrokerId, trouble: Trouble) -> Duration {
+        let surveyed = self.survey.remaining.get(&(id, trouble));
+        surveyed.copied().unwrap_or(self.wait)
+    }
+
+    /// The targets of the partition's move that have been in trouble for the whole waiting time.
+    pub(super) fn hopeless_targets(&self, partition: &PartitionImage) -> Vec<BrokerId> {
+        let is_hopeless = |id: &BrokerId| {
+            let trouble = self.trouble(partition, *id);
+            trouble.is_some_and(|it| self.remaining(*id, it).is_zero())
+        };
+        targets(partition).filter(is_hopeless).collect()
+    }
+
+    /// The registered brokers.
+    pub(crate) fn places(&self) -> BTreeMap<BrokerId, Place> {
+        let disks = self.survey.disks.as_ref();
+        let places = self.image.brokers().iter().map(|broker| {
+            let space = disks.and_then(|it| it.space(broker.id));
+            let place = Place {
+                rack: broker.rack.clone(),
+                room: self.room(broker),
+                space: space.cloned().unwrap_or_default(),
+            };
+            (broker.id, place)
+        });
+        let mut places: BTreeMap<_, _> = places.collect();
+        let Some(disks) = disks else {
+            return places;
+        };
+        for row in self.rows.iter().filter(|row| disks.size(row.key()) > 0) {
+            for id in &row.partition.replicas {
+                if let Some(place) = places.get_mut(id)
+                    && !self.image.is_unavailable(row.partition, *id)
+                {
+                    place.space.incoming_bytes += disks.unmeasured_bytes(row.key(), *id);
+                }
+            }
+        }
+        places
+    }
+
+    fn room(&self, broker: &BrokerImage) -> Room {
+        if self.is_leaving(broker.id) {
+            Room::Leaving
+        } else if self.image.vacancy(broker.id) != Vacancy::Open {
+            Room::Closed
+        } else if broker.is_active() {
+            Room::Open
+        } else if self.remaining(broker.id, Trouble::Down).is_zero() {
+            Room::Closed
+        } else {
+            Room::Away
+        }
+    }
+
+    /// The partition as it will be after its move, if any.
+    pub(crate) fn movable(&self, row: &Row<'_>) -> Movable {
+        let partition = row.partition;
+        let replicas: Vec<_> = final_replicas(partition).collect();
+        let out_of_sync = final_replicas(partition).filter(|id| !partition.isr.contains(id));
+        // A broker cannot have a second replica beside one that it is about to lose.
+        let mut unusable = partition.removing_replicas.clone();
+        unusable.retain(|id| {
+            self.image.is_unavailable(partition, *id) || self.trouble(partition, *id).is_some()
+        });
+        let disks = self.survey.disks.as_ref();
+        Movable {
+            topic: row.topic_number,
+            factor: replicas.len(),
+            replicas,
+            bytes: disks.map_or(0, |it| it.size(row.key())),
+            out_of_sync: out_of_sync.collect(),
+            unusable,
+        }
+    }
+
+    pub(super) fn moves_of(&self, draft: Draft) -> Moves<'a> {
+        let moves = draft.moves.into_iter();
+        moves
+            .filter_map(|one| Some((*self.rows.get(one.partition)?, one.replicas)))
+            .collect()
+    }
+}
