@@ -11,6 +11,7 @@
 //!   rules that `check` names. At the end it heals all faults, and the cluster has to converge.
 //! - `policy` makes the main topic of some histories a mirrored or a tiered one.
 //! - `disks` adds damage to the files, and plays the scrubber and the repair task.
+//! - `healing` adds racks, and nodes that die for good.
 //! - Full disks are not simulated. `groups`, `queues`, `transactions` and the object store
 //!   (`tiering`) have their own simulators.
 //! - A failing plan is shrunk to the shortest list of events that was found to fail.
@@ -30,6 +31,7 @@ mod following;
 pub mod groups;
 mod handle;
 mod handovers;
+pub mod healing;
 mod history;
 mod isr;
 mod leading;

@@ -1,4 +1,4 @@
-"""The deterministic simulators of ottla-fault: `sim` (a cluster), `disks` (with damaged files), `groups`, `queues`, `transactions` and `tiering`."""
+"""The deterministic simulators of ottla-fault, such as `sim` (a cluster), `disks` (with damaged files) and `groups`."""
 
 import os
 import re

@@ -76,6 +76,9 @@ enum Command {
     /// Run histories of a simulated cluster whose disks also damage files. Exit code 0: all valid,
     /// 1: not.
     Disks(SimArguments),
+    /// Run histories of a simulated cluster in racks, whose nodes also die for good. Exit code 0:
+    /// all valid, 1: not.
+    Healing(SimArguments),
     /// Run histories of simulated consumer groups and judge each. Exit code 0: all valid, 1: not.
     Groups(SimArguments),
     /// Run histories of a simulated share group and judge each. Exit code 0: all valid, 1: not.
@@ -455,6 +458,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Sim(arguments) => simulate(&arguments, sim::run),
         Command::Tiering(arguments) => simulate(&arguments, sim::tiering::run),
         Command::Disks(arguments) => simulate(&arguments, sim::disks::run),
+        Command::Healing(arguments) => simulate(&arguments, sim::healing::run),
         Command::Groups(arguments) => simulate(&arguments, sim::groups::run),
         Command::Queues(arguments) => simulate(&arguments, sim::queues::run),
         Command::Transactions(arguments) => simulate(&arguments, sim::transactions::run),

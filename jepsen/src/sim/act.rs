@@ -65,19 +65,11 @@ impl World<'_> {
             }
             Act::Wipe(node) => {
                 if self.may_degrade(node, true) {
-                    self.end(node, Ending::PowerCut);
-                    let mut rng = self.rng.fork();
-                    self.degraded.insert(node);
-                    self.wiped.insert(node);
-                    if let Some(machine) = self.nodes.get_mut(node) {
-                        machine.replace_disk(&mut rng);
-                        machine.log_index = 0;
-                        machine.boot += 1;
-                    }
-                    self.oracle.forget_disk(node);
+                    self.lose_disk(node);
                     self.counts.add("disk replaced");
                 }
             }
+            Act::Die(node) => self.die(node),
             Act::FailSync(node) => {
                 if self.may_degrade(node, false) && self.process(node).is_some() {
                     self.armed.insert(node);
@@ -152,6 +144,19 @@ impl World<'_> {
             Act::Fault(node, fault) => self.fault(node, fault),
         }
         Ok(())
+    }
+
+    pub(super) fn lose_disk(&mut self, node: usize) {
+        self.end(node, Ending::PowerCut);
+        let mut rng = self.rng.fork();
+        self.degraded.insert(node);
+        self.wiped.insert(node);
+        if let Some(machine) = self.nodes.get_mut(node) {
+            machine.replace_disk(&mut rng);
+            machine.log_index = 0;
+            machine.boot += 1;
+        }
+        self.oracle.forget_disk(node);
     }
 
     pub(super) fn elect_uncleanly(&mut self) {
@@ -242,11 +247,11 @@ impl World<'_> {
         let shape = &self.plan.shape;
         let assignments = (0..partitions).map(|partition| Assignment {
             partition,
-            brokers: (0..shape.replicas)
-                .map(|replica| {
-                    let first = first + usize::try_from(partition).unwrap_or(0);
-                    broker((first + replica) % shape.nodes).get()
-                })
+            brokers: (first + usize::try_from(partition).unwrap_or(0)..)
+                .map(|turn| turn % shape.nodes)
+                .filter(|node| !self.dead.contains(node))
+                .take(shape.replicas)
+                .map(|node| broker(node).get())
                 .collect(),
         });
         let config = |key: &str, value: String| (key.to_owned(), Some(value));
@@ -279,7 +284,7 @@ impl World<'_> {
     /// could lose acknowledged records.
     fn some_nodes(&mut self) -> Vec<i32> {
         let min = usize::try_from(self.plan.shape.min_insync).unwrap_or(1);
-        let count = min + self.rng.index(self.nodes.len() - min + 1);
+        let count = min + self.rng.index(self.factor_max() - min + 1);
         let mut left: Vec<_> = self.nodes.iter().map(|node| node.id.get()).collect();
         let chosen = (0..count).map(|_| left.swap_remove(self.rng.index(left.len())));
         chosen.collect()

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ottla::controller::decide::Draw;
 use ottla::controller::driver::group::{Decided, Group, queue_up};
+use ottla::controller::survey::Clocks;
 use ottla::controller::{Command, Inquiry, Sessions, Settings};
 use ottla::metadata::record::Record;
 use ottla::metadata::{BrokerEpoch, BrokerId, MetadataImage};
@@ -22,6 +23,7 @@ pub(super) struct Controller {
     pub(super) waiting: VecDeque<Asked>,
     pub(super) in_flight: Option<InFlight>,
     pub(super) balance_at: MonoMillis,
+    pub(super) clocks: Clocks,
     /// The controller's own unclean recovery, and the latest one that an operator asked for.
     pub(super) inquiries: [Inquiry; 2],
 }
@@ -54,6 +56,7 @@ impl Controller {
             waiting: VecDeque::new(),
             in_flight: None,
             balance_at: MonoMillis::ZERO,
+            clocks: Clocks::default(),
             inquiries: [Inquiry::default(), Inquiry::chosen([].into())],
         }
     }

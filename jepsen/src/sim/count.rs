@@ -109,7 +109,16 @@ pub struct Counts {
 
 impl Default for Counts {
     fn default() -> Self {
-        Self::of_kinds(&[KINDS, POLICY_KINDS, super::faulty::KINDS, DAMAGE_KINDS].concat())
+        Self::of_kinds(
+            &[
+                KINDS,
+                POLICY_KINDS,
+                super::faulty::KINDS,
+                DAMAGE_KINDS,
+                super::healing::KINDS,
+            ]
+            .concat(),
+        )
     }
 }
 

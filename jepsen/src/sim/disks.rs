@@ -86,7 +86,7 @@ impl Simulated for DamagePlan {
     }
 }
 
-const fn is_fault(act: Act) -> bool {
+pub(super) const fn is_fault(act: Act) -> bool {
     matches!(
         act,
         Act::Kill(_)

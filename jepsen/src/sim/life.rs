@@ -47,6 +47,9 @@ impl World<'_> {
                 }
             }
         }
+        if self.plan.shape.heals {
+            self.survey(node);
+        }
         let is_injured = self.injured().any(|injured| injured == node);
         if self.is_healed {
             self.fault(node, super::faulty::Fault::Cure);

@@ -22,13 +22,19 @@ pub(super) enum Ending {
 
 impl World<'_> {
     pub(super) fn boot(&mut self, node: usize) -> Result<(), Violation> {
+        if self.dead.contains(&node) {
+            return Ok(());
+        }
         let has = self.nodes.get(node).map_or(0, |node| node.log_index);
         // A new process starts from the entries in its own log, and may apply the last few of them
         // later.
         let back = usize::try_from(self.rng.below(4)).unwrap_or(0);
         let machine = self.quorum.restored(has.saturating_sub(back))?;
         let clock = self.clock.clone();
-        let config = self.config_of(node).clone();
+        let mut config = self.config_of(node).clone();
+        config.rack = node
+            .checked_rem(self.plan.shape.racks)
+            .map(|it| it.to_string());
         let mut rng = self.rng.fork();
         let Some(machine_here) = self.nodes.get_mut(node) else {
             return Ok(());

@@ -255,7 +255,7 @@ impl Node {
                 port: 9092,
                 security_protocol: 0,
             }],
-            rack: None,
+            rack: config.rack.clone(),
             directories: [directory.id()].into_iter().chain(self.spare).collect(),
             feature: FeatureRange {
                 min: 1,

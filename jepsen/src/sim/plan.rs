@@ -64,6 +64,10 @@ pub(super) struct Shape {
     pub(super) policy: Policy,
     /// The node whose retention settings would delete every record.
     pub(super) misconfigured: Option<usize>,
+    /// Nodes die for good, and the controller replaces their replicas.
+    pub(super) heals: bool,
+    /// The number of racks, which the nodes fill in turn.
+    pub(super) racks: usize,
 }
 
 /// One external event.
@@ -106,6 +110,8 @@ pub(super) enum Act {
     /// A power cut in the middle of a disk's work, after the given number of changes.
     PowerCutSoon(usize, u64),
     Wipe(usize),
+    /// The node loses its disk, and never starts again.
+    Die(usize),
     FailSync(usize),
     LoseIndexes(usize),
     Stop(usize),
@@ -191,8 +197,14 @@ impl Harm {
 
 impl Plan {
     pub(super) fn draw(seed: u64, events: usize) -> Self {
+        Self::draw_for(seed, events, None)
+    }
+
+    /// `nodes` replaces the drawn number of nodes.
+    pub(super) fn draw_for(seed: u64, events: usize, nodes: Option<usize>) -> Self {
         let mut rng = Rng::new(seed);
-        let shape = Shape::draw(&mut rng);
+        let mut shape = Shape::draw(&mut rng);
+        shape.nodes = nodes.unwrap_or(shape.nodes);
         let mut weights = Weights::draw(&mut rng);
         if !shape.is_unclean_allowed {
             weights.unclean = 0;
@@ -276,6 +288,8 @@ impl Shape {
             has_damage: false,
             policy: Policy::Plain,
             misconfigured: None,
+            heals: false,
+            racks: 0,
         }
     }
 }

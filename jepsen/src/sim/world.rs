@@ -120,10 +120,12 @@ pub(super) struct World<'p> {
     pub(super) armed: BTreeSet<usize>,
     /// Nodes whose disk was replaced and that are not back.
     pub(super) wiped: BTreeSet<usize>,
+    /// Nodes that never start again.
+    pub(super) dead: BTreeSet<usize>,
     pub(super) is_topic_asked_for: bool,
     /// Whether an operator allows unclean elections, to resolve states that do not resolve
     /// themselves.
-    is_operator_here: bool,
+    pub(super) is_operator_here: bool,
     /// Nothing is lost or delayed any more.
     pub(super) is_healed: bool,
     pub(super) has_had_damage: bool,
@@ -144,6 +146,7 @@ impl<'p> World<'p> {
                 flag("broker.session.timeout.ms", "300"),
                 flag("replica.lag.time.max.ms", "150"),
                 flag("log.flush.dirty.ms", "400"),
+                flag("balance.repair.after.ms", "1000"),
                 flag(
                     "max.incremental.fetch.session.cache.slots",
                     plan.shape.session_slots,
@@ -187,6 +190,7 @@ impl<'p> World<'p> {
             torn: BTreeSet::new(),
             armed: BTreeSet::new(),
             wiped: BTreeSet::new(),
+            dead: BTreeSet::new(),
             is_topic_asked_for: false,
             is_operator_here: false,
             is_healed: false,
@@ -246,12 +250,20 @@ impl<'p> World<'p> {
             self.damage_at_rest();
             self.converge()?;
         }
+        if !self.dead.is_empty() && !self.is_operator_here {
+            self.counts.add("whole again without an operator");
+        }
         self.quorum.check_replays()
     }
 
     /// Waits until the healed cluster is whole, and checks that every replica has everything.
     fn converge(&mut self) -> Result<(), Violation> {
-        let deadline = self.now + PATIENCE;
+        let patience = if self.plan.shape.heals {
+            2 * PATIENCE
+        } else {
+            PATIENCE
+        };
+        let deadline = self.now + patience;
         let mut whole_since = None;
         let mut next_skip = self.now;
         let mut settled_at = (self.quorum.image().version(), 0);
@@ -267,10 +279,11 @@ impl<'p> World<'p> {
                     self.boot(node)?;
                 }
             }
-            if self.now > deadline - PATIENCE / 2 && !self.is_operator_here {
+            if self.now > deadline - patience / 2 && !self.is_operator_here {
                 // Only an operator may elect a replica that is not known to have all records.
                 self.is_operator_here = true;
                 self.check_operator_is_needed()?;
+                self.decommission_dead_nodes()?;
                 self.elect_uncleanly();
             }
             if self.is_operator_here && self.now >= next_skip {
@@ -322,8 +335,8 @@ impl<'p> World<'p> {
                 };
                 // An unclean recovery must have succeeded, unless the only last member has lost its
                 // disk.
-                let is_disk_awaited =
-                    matches!(&partition.last_known_elr[..], [only] if !lives(only));
+                let is_disk_awaited = matches!(&partition.last_known_elr[..], [only] if !lives(only))
+                    || self.has_dead_replica(partition);
                 let others = partition.replicas.iter().filter(|_| !is_disk_awaited);
                 let mut candidates = super::rules::eligible(partition).iter().chain(others);
                 if let Some(id) = candidates.find(|id| lives(id)) {
@@ -368,7 +381,11 @@ impl<'p> World<'p> {
                         && registered.is_active()
                 })
         };
-        if !self.nodes.iter().all(serves) || self.injured().next().is_some() {
+        let mut nodes = self.nodes.iter().enumerate();
+        if !nodes.all(|(at, node)| {
+            serves(node) || (self.dead.contains(&at) && !image.has_any_replica(node.id))
+        }) || self.injured().next().is_some()
+        {
             return false;
         }
         let mut partitions = image
@@ -605,6 +622,9 @@ impl<'p> World<'p> {
         // themselves.
         decisions::check(&before, &entry, |_| false)
             .map_err(|text| Violation::new("decision", text))?;
+        if self.plan.shape.heals {
+            self.check_healing(&before, &entry)?;
+        }
         let is_anybody_allowed = self.plan.shape.is_unclean_allowed || self.is_operator_here;
         let scene = Scene {
             nodes: &self.nodes,
@@ -658,6 +678,10 @@ impl<'p> World<'p> {
             let Some(id) = nodes.get(*node).map(|node| node.id) else {
                 return false;
             };
+            if self.dead.contains(node) {
+                let is_fenced = image.brokers().find(id).is_some_and(|it| it.is_fenced);
+                return !is_fenced || image.has_any_replica(id);
+            }
             let process = nodes.get(*node).and_then(|node| node.process.as_ref());
             let is_registered = process.is_some_and(|process| {
                 process.epoch.is_some()

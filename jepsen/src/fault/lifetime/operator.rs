@@ -246,6 +246,7 @@ impl<'a> Operator<'a> {
                 .map(|()| true),
             Kind::JoinNode => self.join_node(),
             Kind::RemoveNode => self.remove_node(),
+            Kind::LoseNode => self.lose_node(),
             Kind::Upgrade => self.upgrade(),
             Kind::ReadOnly => self.exercise_read_only(),
             Kind::ChangeAcls => self.change_acls(),

@@ -51,6 +51,8 @@ pub(super) enum Feature {
     /// The mirror selects its topics by a pattern.
     MirrorPattern,
     OlderRelease,
+    /// The nodes stand in three racks, and replicas are replaced after four seconds.
+    Healing,
 }
 
 impl Feature {
@@ -70,6 +72,7 @@ impl Feature {
         match self {
             Self::ScheduledBackups => plan.has(Self::Backups),
             Self::ExactStandby => plan.has(Self::Standby),
+            Self::Healing => plan.has(Self::Replication) && !plan.has(Self::OlderRelease),
             Self::MirrorPattern => plan.has(Self::Standby) && !plan.has(Self::ExactStandby),
             _ => true,
         }
@@ -111,6 +114,8 @@ pub(super) enum Kind {
     RollingRestart,
     JoinNode,
     RemoveNode,
+    /// A node dies for good. Its machine is replaced only after the cluster has healed.
+    LoseNode,
     Upgrade,
     ReadOnly,
     ChangeAcls,
@@ -181,6 +186,7 @@ impl Kind {
             | Self::MoveController
             | Self::JoinNode
             | Self::RemoveNode => &[Feature::Replication],
+            Self::LoseNode => &[Feature::Healing],
             Self::Blackout => &[Feature::FlushOnAck],
             Self::StoreOutage | Self::LostObject | Self::Sweep => {
                 &[Feature::Tiering, Feature::Backups]
@@ -256,7 +262,7 @@ impl Plan {
         let mut rng = Rng::new(seed);
         let mut plan = Self::default();
         for &feature in Feature::value_variants() {
-            if rng.chance(feature.percent()) && feature.fits(&plan) {
+            if feature != Feature::Healing && rng.chance(feature.percent()) && feature.fits(&plan) {
                 plan.lines.push(Line::Feature(feature));
             }
         }
@@ -307,6 +313,13 @@ impl Plan {
                 .into_iter()
                 .map(|kind| Line::Step(kind, rng.below(1000))),
         );
+        // This comes last, because proofs rely on the other lines of particular seeds.
+        if rng.chance(Feature::Healing.percent()) && Feature::Healing.fits(&plan) {
+            let death = Line::Step(Kind::LoseNode, rng.below(1000));
+            plan.lines
+                .insert(plan.lines.len() - rng.index(STEPS), death);
+            plan.lines.insert(0, Line::Feature(Feature::Healing));
+        }
         plan
     }
 

@@ -126,6 +126,10 @@ impl Operator<'_> {
                 ["backup", "now" | "verify", ..]
                 | ["remote", "sweep", "--dry-run"]
                 | ["cluster", "upgrade"] => drop(self.ottla(site, command)?),
+                ["reassign", "plan", "--balance", "--out", file] => {
+                    self.ottla(site, command)?;
+                    self.ottla(site, &format!("reassign apply {file}"))?;
+                }
                 ["remote", "sweep"] => drop(self.ottla(site, "remote sweep --yes")?),
                 ["remote", "attach", "PREFIX"] => {
                     drop(self.ottla(site, &format!("remote attach {}", self.sites[site].prefix))?);

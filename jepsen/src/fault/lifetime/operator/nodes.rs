@@ -145,6 +145,35 @@ impl Operator<'_> {
         self.audit().map(|()| true)
     }
 
+    /// Destroys the last founder, whose rack has a second node. Without any command, every
+    /// replicated partition has to become whole on the other nodes.
+    pub(super) fn lose_node(&mut self) -> Result<bool> {
+        let &[_, _, victim] = &self.sites[self.active].founders[..] else {
+            return Ok(false);
+        };
+        self.join_node()?;
+        self.audit()?;
+        self.start_load();
+        self.cluster.kill(victim)?;
+        self.cluster.wipe(victim)?;
+        self.ledger().endangered.insert(SCRATCH);
+        retry(PATIENCE, || {
+            let described = self.ottla(self.active, "topic describe")?.ok()?;
+            let partitions =
+                items(&described["topics"]).flat_map(|topic| items(&topic["partitions"]));
+            let replicas = partitions.map(|partition| &partition["replicas"]);
+            let mut replicated = replicas.filter(|ids| items(ids).count() > 1);
+            ensure!(
+                !replicated.any(|ids| items(ids).any(|id| *id == victim)),
+                Rule::NotCured.broken(format!(
+                    "healing has not replaced the replicas of node {victim}"
+                ))
+            );
+            Ok(())
+        })?;
+        self.audit().map(|()| true)
+    }
+
     /// Wipes the disks of all nodes but one, and recovers the quorum. The survivor is the node of
     /// the latest fault, so it is often behind.
     pub(super) fn recover_quorum(&mut self) -> Result<bool> {

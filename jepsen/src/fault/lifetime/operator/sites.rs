@@ -124,6 +124,9 @@ impl Operator<'_> {
         for line in &self.plan.lines {
             match line {
                 Line::Feature(Feature::FlushOnAck) => settings.extend(words("flush.on.ack=true")),
+                Line::Feature(Feature::Healing) => {
+                    settings.extend(words("balance.repair.after.ms=4000"));
+                }
                 Line::Feature(Feature::ScheduledBackups) if self.has_store() => {
                     settings.extend(words("backup.enable=true backup.interval.ms=30s"));
                 }
@@ -159,6 +162,10 @@ impl Operator<'_> {
                 .iter()
                 .map(|dir| format!("--data={}", dir.display())),
         );
+        if self.plan.has(Feature::Healing) {
+            // The spare node shares the third founder's rack.
+            flags.push(format!("--rack=zone-{}", (node - founders[0]).min(2)));
+        }
         if !founders.contains(&node) {
             let members: Vec<_> = founders
                 .iter()
