@@ -141,24 +141,26 @@ pub(super) async fn attach(agent: &Agent, id: &str) -> Result<()> {
         .await
 }
 
-/// Returns a warning if other clusters have backups below the same URL. That happens after the loss
-/// of all disks, when the nodes form a new cluster.
-pub(super) async fn earlier_backups(agent: &Agent) -> Result<Option<String>> {
+/// Returns a warning if other clusters have backups below the same URL, and have made none since
+/// `since_ms`. That happens after the loss of all disks, when the nodes form a new cluster. A
+/// cluster with a later backup has run beside this one, so this one has not replaced it.
+pub(super) async fn earlier_backups(agent: &Agent, since_ms: i64) -> Result<Option<String>> {
     let top = agent.open_root()?;
     let own = agent.connection()?.id.clone();
     let mut found = Vec::new();
     for id in prefixes(&top).await?.filter(|it| *it != own) {
         let bucket = Bucket::new(Rc::new(top.below(&id)), None, Limits::default());
-        if !bucket
-            .list(Directory::Backups, Kind::Backup)
-            .await?
-            .is_empty()
-        {
+        let newest_first = bucket.list(Directory::Backups, Kind::Backup).await?;
+        if newest_first.first().is_some_and(|it| it.number < since_ms) {
             found.push(id);
         }
     }
-    Ok((!found.is_empty()).then(|| format!(
-        "this cluster began empty, but {} holds the backups of another cluster, in {}. `ottla cluster restore --list` shows them",
-        top.url(), sentences(&found)
-    )))
+    Ok((!found.is_empty()).then(|| {
+        format!(
+            "this cluster is empty or new to {0}, which holds earlier backups of another cluster, \
+             in {1}. `ottla cluster restore --list --from {0}` shows them",
+            top.url(),
+            sentences(&found)
+        )
+    }))
 }

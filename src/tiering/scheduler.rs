@@ -27,6 +27,7 @@ use tokio::sync::{Mutex, Notify};
 
 use super::judge::basis::{Anew, LastPartial};
 use super::judge::schedule::Schedule;
+use super::judge::store::is_newly_claimed;
 use super::judge::sweep::Kind;
 use super::problems::Subject;
 use super::steps::Step;
@@ -42,10 +43,6 @@ const RETRY_AFTER: Duration = Duration::from_mins(1);
 const JOBS_MAX: usize = 16;
 
 const UNKNOWN: &str = "this broker does not know the action";
-
-/// A new cluster keeps warning about other clusters' backups while it has no topics, and at least
-/// until this broker has run for this long.
-const NEW_FOR: Duration = Duration::from_hours(24);
 
 #[derive(Clone, PartialEq, Eq)]
 enum Work {
@@ -343,21 +340,18 @@ fn schedule(agent: &Agent) -> Schedule {
 }
 
 async fn mention_earlier_backups(agent: Rc<Agent>) {
-    let is_empty = || agent.image().topics().count() == 0;
-    let is_new = is_empty()
-        || agent
-            .image()
-            .remote()
-            .store()
-            .is_some_and(|it| it.generation == 0);
+    let Some(store) = agent.image().remote().store().cloned() else {
+        return;
+    };
+    let is_new = || agent.image().topics().count() == 0 || is_newly_claimed(&store, clock::wall());
     // Errors are ignored, because the brokers may not be permitted to list other prefixes.
-    if is_new
+    if is_new()
         && !agent.image().is_recovered()
-        && let Ok(Some(found)) = prefix::earlier_backups(&agent).await
+        && let Ok(Some(found)) = prefix::earlier_backups(&agent, store.swept_at_ms).await
     {
         tracing::warn!("{found}");
         agent.scheduler.earlier_backups.replace(Some(found));
-        while is_empty() || clock::uptime() < NEW_FOR {
+        while is_new() {
             tokio::time::sleep(RETRY_AFTER).await;
         }
         agent.scheduler.earlier_backups.take();

@@ -268,9 +268,10 @@ codes! {
         /// Something that has expired stays in the store, for example because of a pin or a lock.
         DeletionDelayed "deletion-delayed"
             "if records must leave the object store by a deadline, remove the cause and run `ottla remote sweep`";
-        /// This cluster began empty, beside the backups of another one.
+        /// This cluster is empty or new to its store, which has earlier backups of another one.
         StoreHasBackups "store-has-backups"
-            "if this cluster should have the old data, stop it, empty its data directories and run `ottla cluster restore`";
+            "do nothing if the clusters only share the store; if `ottla topic list` shows that this one has lost its topics, \
+             restore a backup into new data directories, as docs/backup.md describes";
     }
     // Later codes go to the end, so that the released ones keep their numbers.
     Warning {

@@ -1,8 +1,14 @@
 //! Decides which prefix in the store is the cluster's, and whether a broker has proved that the
 //! others share it (B2, decision 0046).
 
+use std::time::Duration;
+
 use ottla_metadata::BrokerId;
 use ottla_metadata::remote::RemoteStore;
+use ottla_storage::time::WallMillis;
+
+/// How long a cluster counts as new after it has claimed its prefix.
+const NEW_FOR: Duration = Duration::from_hours(24);
 
 /// What a broker does to give the cluster its prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +32,12 @@ pub(crate) fn next_step(store: &RemoteStore, knows_stamps: bool, is_probed: bool
         Some(id) if is_recovered && !is_probed => Step::Attach(id),
         Some(_) => Step::Keep,
     }
+}
+
+/// Whether the cluster is known to have claimed its first prefix recently. Until the first sweep,
+/// `swept_at_ms` is the time of that claim.
+pub(crate) fn is_newly_claimed(store: &RemoteStore, now: WallMillis) -> bool {
+    store.generation == 0 && now.saturating_sub(NEW_FOR).as_millis() < store.swept_at_ms
 }
 
 /// What a prefix has in common with this cluster.
@@ -98,6 +110,20 @@ impl Proof {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_prefix_is_new_for_a_day_after_its_claim() {
+        const HOUR_MS: i64 = 3_600_000;
+        for (generation, hours, is_new) in [(0, 23, true), (0, 24, false), (1, 0, false)] {
+            let store = RemoteStore {
+                generation,
+                swept_at_ms: 100 * HOUR_MS,
+                ..RemoteStore::default()
+            };
+            let now = WallMillis::from_millis((100 + hours) * HOUR_MS);
+            assert_eq!(is_newly_claimed(&store, now), is_new, "{store:?} {hours}");
+        }
+    }
 
     #[test]
     fn b2_a_recovered_cluster_takes_no_new_prefix() {

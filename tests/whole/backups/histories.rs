@@ -197,6 +197,23 @@ fn a_new_cluster_mentions_the_backups_in_its_store() {
     lab.until_cured("store-has-backups");
 }
 
+/// After a restart, a cluster was advised to replace its data with a younger cluster's backup.
+#[test]
+fn a_cluster_does_not_mention_the_backups_of_a_younger_one() {
+    let mut lab = lab_with(&[]);
+    back_up(&lab);
+    roll_back(&mut lab, |younger| {
+        younger.stop(1);
+        younger.wipe(1);
+        younger.start_all();
+        back_up(younger);
+    });
+    lab.start_all();
+    back_up(&lab);
+    let said = lab.try_run("backup status", "").stdout();
+    assert!(!said.contains("backups of another cluster"), "{said}");
+}
+
 /// The backup keeps the first manifest whole. The recovery preferred it to the newest one, whose
 /// front was trimmed.
 #[test]
