@@ -137,6 +137,7 @@ impl LogDir {
             Arc::clone(&health),
             Arc::clone(&clock),
         ));
+        remove_marker_if_emptied(&*fs, &path).map_err(at)?;
         let identity = Identity::load_or_create(&*fs, &path, node_id, new_id)?;
         health.set_id(identity.id);
         let is_used = Journal::is_there(&*fs, &path)?;
@@ -216,6 +217,22 @@ impl LogDir {
         started.schedule_checkpoints();
         Ok(started)
     }
+}
+
+/// Removes a clean-shutdown marker that has outlived the directory's data, as after `rm DIR/*`.
+/// This precedes the first write, so that no crash leaves the marker beside a new journal.
+fn remove_marker_if_emptied(fs: &dyn Fs, path: &Path) -> io::Result<()> {
+    let entries = fs.list(path)?;
+    let has_data = entries.iter().any(|it| {
+        it.name.starts_with(crate::meta_properties::FILE)
+            || it.name == crate::journal::FILE_NAME
+            || (it.is_dir && names::parse_log_dir_name(&it.name).is_some())
+    });
+    if !has_data && entries.iter().any(|it| it.name == clean_shutdown::FILE) {
+        fs.remove(&path.join(clean_shutdown::FILE))?;
+        fs.sync_dir(path)?;
+    }
+    Ok(())
 }
 
 /// Replays the write-ahead log. If the disk is full, deletes the file that reserves emergency space

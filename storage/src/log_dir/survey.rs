@@ -17,14 +17,14 @@ use crate::fs::{DirEntry, Fs};
 use crate::journal::{Journal, JournalError};
 use crate::meta_properties::guard::MetaPropertiesAndBackup;
 use crate::meta_properties::{self, MetaProperties, MetaPropertiesError};
+use crate::partition_metadata;
 use crate::segment::FileKind;
-use crate::{clean_shutdown, partition_metadata};
 
 /// Files that Apache Kafka keeps at the top level of a log directory. They identify a directory as
-/// Kafka's even if it holds no log yet.
-const KAFKA_TOP_LEVEL_FILE_NAMES: [&str; 7] = [
+/// Kafka's even if it holds no log yet. The clean-shutdown marker is not among them, because ottla
+/// writes it too, and `rm DIR/*` leaves it behind.
+const KAFKA_TOP_LEVEL_FILE_NAMES: [&str; 6] = [
     meta_properties::FILE,
-    clean_shutdown::FILE,
     "bootstrap.checkpoint",
     "recovery-point-offset-checkpoint",
     "log-start-offset-checkpoint",

@@ -755,6 +755,24 @@ fn startup_durably_removes_the_clean_shutdown_marker() {
     }
 }
 
+/// `rm DIR/*` leaves the hidden marker, which must not tell the controller that nothing was lost.
+#[test]
+fn an_emptied_directory_has_no_clean_shutdown() {
+    let disk = SimDisk::new();
+    let path = Path::new(DATA_DIR);
+    let bench = start(Arc::new(disk.mount()), path).unwrap();
+    bench.dir.stop(3).unwrap();
+    disk.crash(5);
+    let fs: Arc<dyn Fs> = Arc::new(disk.mount());
+    for entry in fs.list(path).unwrap() {
+        if !entry.name.starts_with('.') {
+            fs.remove(&path.join(&entry.name)).unwrap();
+        }
+    }
+    assert_eq!(LogDir::survey(&*fs, path, &[], 1).unwrap(), None);
+    assert_eq!(start(fs, path).unwrap().dir.clean_broker_epoch(), None);
+}
+
 /// KAFKA-1647: a log must keep its high watermark even if no leader is assigned to it. Otherwise
 /// the next start would reset the high watermark to 0, and all records would count as uncommitted.
 #[test]

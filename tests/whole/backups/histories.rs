@@ -232,3 +232,23 @@ fn t4_an_old_manifest_in_a_backup_does_not_displace_the_newest_uploads() {
     lab.run("produce t", "3\n");
     assert_eq!(consumed(&lab), [2, 3]);
 }
+
+/// The hidden files that `rm -r DIR/*` leaves were taken for Kafka's data.
+#[test]
+fn an_emptied_directory_accepts_a_restore_and_a_start() {
+    let mut lab = lab_with(&[]);
+    back_up(&lab);
+    lab.stop(1);
+    for entry in fs::read_dir(lab.data(1)).unwrap().map(Result::unwrap) {
+        if entry.path().is_dir() {
+            fs::remove_dir_all(entry.path()).unwrap();
+        } else if !entry.file_name().to_string_lossy().starts_with('.') {
+            fs::remove_file(entry.path()).unwrap();
+        }
+    }
+    copy_directory(&lab.data(1), &lab.path("data-2"));
+    let done = crate::restore::restore(&lab, &lab, 2, "--without-secrets");
+    assert_eq!(done.code(), 0, "{}", done.stderr());
+    assert!(!lab.path("data-2/.kafka_cleanshutdown").exists());
+    lab.start_all();
+}

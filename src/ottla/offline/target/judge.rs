@@ -5,13 +5,20 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use ottla_quorum::IMPORTED_METADATA_FILE;
-use ottla_storage::journal;
+use ottla_storage::{clean_shutdown, journal};
 
 use crate::offline::import::judge::{LOCK, log_name};
 
-/// The names that a directory may hold and still count as empty. The last is left by a crash during
-/// the first write.
-const HARMLESS: [&str; 4] = ["lost+found", ".DS_Store", LOCK, "meta.properties.copy.tmp"];
+/// The names that a directory may hold and still count as empty. `rm DIR/*` leaves a node's hidden
+/// files behind. The last name is left by a crash during the first write.
+const HARMLESS: [&str; 6] = [
+    "lost+found",
+    ".DS_Store",
+    LOCK,
+    ".ballast",
+    clean_shutdown::FILE,
+    "meta.properties.copy.tmp",
+];
 
 /// What a directory's `meta.properties` says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +80,8 @@ impl Leftovers<'_> {
     pub(super) fn is_removed(&self, name: &str) -> bool {
         let is_wanted = self.resumable.contains(&(self.position, name.to_owned()));
         let stays = is_wanted && self.is_same_incarnation;
-        is_content(name) && !stays
+        // An earlier node's marker must not vouch for the new logs.
+        name == clean_shutdown::FILE || (is_content(name) && !stays)
     }
 }
 
@@ -129,6 +137,7 @@ mod tests {
             (journal::FILE_NAME, true, true),
             (IMPORTED_METADATA_FILE, true, true),
             ("meta.properties", false, false),
+            (clean_shutdown::FILE, true, true),
             ("notes.txt", false, false),
         ] {
             let leftovers = Leftovers {
