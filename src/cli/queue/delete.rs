@@ -96,9 +96,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
     options.dry_run.note_unvalidated();
     print(&deletion, options.reporting.format())?;
     if !deletion.with_topics && !deletion.topics.is_empty() {
+        let users = users_by_topic(&mut client).await.ok();
+        let advice = users.and_then(|it| deletion.advice_on_unused_topics(&it));
         say(&format!(
-            "note: a new queue would deliver the kept jobs again, even finished ones; {}",
-            deletion.how_to_delete_topics()
+            "note: a new queue would deliver the kept jobs again, even finished ones{}",
+            advice.unwrap_or_default()
         ));
     }
     Ok(())
@@ -187,6 +189,30 @@ impl Deletion<'_> {
             told(topic.error_code, topic.error_message.as_deref())?;
         }
         Ok(())
+    }
+
+    /// Producers, hidden groups and consumers without a group are not among the `users`, so the
+    /// advice has a condition.
+    fn advice_on_unused_topics(
+        &self,
+        users: &BTreeMap<String, BTreeSet<String>>,
+    ) -> Option<String> {
+        let mut unused = self.topics.clone();
+        unused.retain(|topic| {
+            users
+                .get(topic)
+                .into_iter()
+                .flatten()
+                .all(|it| it == self.queue)
+        });
+        (!unused.is_empty()).then(|| {
+            format!(
+                "; no other group that you may see uses {}, so if no application needs those \
+                 records, run `ottla topic delete {}`",
+                unused.join(", "),
+                unused.join(" ")
+            )
+        })
     }
 
     fn how_to_delete_topics(&self) -> String {

@@ -224,3 +224,13 @@ fn a_consumer_that_has_committed_nothing_keeps_the_topic_of_a_queue() {
     };
     until_answer(plan, |said| said.contains("also used by audit"));
 }
+
+/// The note advised the deletion that `--with-topics` refuses.
+#[test]
+fn deleting_a_queue_advises_deleting_only_its_unshared_topics() {
+    let lab = lab_with_jobs(2);
+    lab.run("queue create q --topic jobs", "");
+    lab.run("queue create other --topic jobs", "");
+    let said = lab.try_run("queue delete q --yes", "").stderr();
+    assert!(said.contains("`ottla topic delete dlq.q`"), "{said}");
+}
