@@ -102,7 +102,7 @@ impl Security {
         let quorum = builder.quorum_policy()?;
         let to_quorum = builder.dialling(&config.quorum, true)?;
         if node.has_other_nodes() {
-            check_node_certificate(&quorum)?;
+            check_node_certificate(&quorum, &config.quorum.name)?;
         }
         let renewal = Arc::new(builder.renewal);
         if !renewal.listeners.is_empty() {
@@ -175,13 +175,21 @@ impl Security {
 }
 
 /// Nodes that refuse each other's certificates would wait for a quorum for ever.
-fn check_node_certificate(quorum: &Policy) -> Result<(), SetupError> {
+fn check_node_certificate(quorum: &Policy, listener: &str) -> Result<(), SetupError> {
     let encryption = quorum.encryption.as_ref().filter(|_| !quorum.accepts_plain);
     if encryption
         .is_some_and(|it| it.client_auth != ClientAuth::None && it.tls.is_for_servers_only())
     {
+        let advice = if quorum.has_logins() {
+            format!(
+                "the nodes already log in there, so set listener.name.{}.ssl.client.auth=none",
+                listener.to_lowercase()
+            )
+        } else {
+            QUORUM_CHOICES.to_owned()
+        };
         let problem = format!(
-            "is for servers only, but the quorum's port asks nodes for a client certificate: {QUORUM_CHOICES}"
+            "is for servers only, but the quorum's port asks nodes for a client certificate: {advice}"
         );
         return Err(SetupError::content("the certificate", problem));
     }

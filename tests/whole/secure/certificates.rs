@@ -217,6 +217,16 @@ fn a_certificate_for_servers_only_needs_another_way_to_authenticate_nodes() {
         refused.code() == 1 && said.contains("for servers only") && said.contains("--secret-file"),
         "{said}"
     );
+    lab.write("shared", "0123456789abcdef0123456789abcdef");
+    let line = format!(
+        "{line} -c ssl.client.auth=required --secret-file {}",
+        lab.path("shared").display()
+    );
+    let said = ottla(&line.split(' ').collect::<Vec<_>>()).stderr();
+    assert!(
+        said.contains("listener.name.controller.ssl.client.auth=none"),
+        "{said}"
+    );
     lab.listen("SSL", &[quorum, "cluster.allow.unauthenticated.nodes=true"]);
 }
 
