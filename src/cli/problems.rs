@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_client::{Client, ClientError, Link, Said};
+use ottla_client::{Client, ClientError, Link, Said, tls_way_out};
 use ottla_telemetry::problems::{Code, Listing, OF_CONTROLLERS, OF_NODE, Problem, Severity};
 use ottla_wire::error_code::ErrorCode;
 
@@ -136,7 +136,20 @@ fn unreachable(broker: i32, error: &ClientError) -> Problem {
         error => error.to_string(),
     };
     let message = format!("broker {broker} is live but does not answer ({reason})");
-    Problem::new(Code::BrokerUnreachable, message).affecting("broker", [broker])
+    let problem = Problem::new(Code::BrokerUnreachable, message).affecting("broker", [broker]);
+    match error {
+        ClientError::Tls { reason, .. } => problem.with_cure(tls_cure(reason)),
+        _ => problem,
+    }
+}
+
+/// The cure for a TLS handshake that has failed for this `reason`.
+pub(crate) fn tls_cure(reason: &str) -> &'static str {
+    if reason.contains("expired") {
+        Code::CertificateExpiring.cure()
+    } else {
+        tls_way_out(reason)
+    }
 }
 
 /// ` on node N`, or nothing.
@@ -166,4 +179,19 @@ pub(crate) fn lines(listing: &Listing) -> Vec<String> {
         lines.push(format!("not checked{}: {}", on_node(one.node), one.reason));
     }
     lines.iter().map(|line| printable(line)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_expired_certificate_is_not_blamed_on_the_firewall() {
+        let error = ClientError::Tls {
+            address: "127.0.0.1:9092".parse().unwrap(),
+            reason: "the certificate has expired".to_owned(),
+        };
+        let problem = unreachable(1, &error);
+        assert_eq!(problem.cure, Code::CertificateExpiring.cure());
+    }
 }

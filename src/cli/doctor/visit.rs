@@ -5,10 +5,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use ottla_client::{Client, ClientError, HostPort, Topics, tls_way_out};
+use ottla_client::{Client, ClientError, HostPort, Topics};
 use ottla_telemetry::clock;
 use ottla_telemetry::facts::{IDENTITY, Identity, MACHINE, Machine};
-use ottla_telemetry::problems::Code;
 use serde::de::DeserializeOwned;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
@@ -154,11 +153,7 @@ pub(super) async fn note_failure(
         ClientError::Tls { reason, .. } => notes.find(
             Check::Certificates,
             format!("the TLS handshake with {subject} fails: {reason}"),
-            if reason.contains("expired") {
-                Code::CertificateExpiring.cure()
-            } else {
-                tls_way_out(reason)
-            },
+            crate::problems::tls_cure(reason),
         ),
         ClientError::Login {
             reason, way_out, ..

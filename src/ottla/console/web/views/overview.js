@@ -50,9 +50,16 @@ function details(reports) {
 /** @param {Problem[]} problems */
 const described = (problems) => alike(problems, ({ message, cure }) => message + cure).map((same) => h("li", {}, sentence(capitalized(same[0].message)), details(same)));
 
+/**
+ * An expired certificate locks clients out, even while the console's own connections still work.
+ * @param {Problem} problem
+ */
+const isTrouble = ({ severity, code, message }) =>
+  severity === "error" || (code === "certificate-expiring" && message.includes(" expired at "));
+
 /** @param {Reports["cluster status"]} status */
 function troubles(status) {
-  const errors = status.problems.filter(({ severity }) => severity === "error");
+  const errors = status.problems.filter(isTrouble);
   /** @type {Set<Problem | undefined>} */
   const linked = new Set();
   /** A line with a link stands for the error of that code. */
@@ -72,7 +79,7 @@ function troubles(status) {
  */
 function cautions({ problems, not_checked: skipped }) {
   const unknown = alike(skipped, ({ reason }) => reason).map((same) => h("li", {}, `Not checked${onNodes(same)}: `, sentence(same[0].reason)));
-  return [...described(problems.filter(({ severity }) => severity === "warning")), ...unknown];
+  return [...described(problems.filter((one) => one.severity === "warning" && !isTrouble(one))), ...unknown];
 }
 
 /** @param {Offsets[]} ranges */
