@@ -113,7 +113,8 @@ pub enum Unanswered {
     /// exit.
     #[error(
         "the metadata of this node differ from those of the controller, probably because a data directory was restored from a \
-         backup. To keep this node's metadata, stop all nodes and replace the directory `raft` of the others with a copy of this \
+         backup. Save a copy of each node's `raft` first. \
+         To keep this node's metadata, stop all nodes and replace the directory `raft` of the others with a copy of this \
          node's. To keep the controller's, remove this node's directory `raft`"
     )]
     Diverged,

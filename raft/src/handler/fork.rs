@@ -78,7 +78,8 @@ impl LogDivergedFlag {
         *reported = Some(Instant::now());
         tracing::error!(
             "this node holds committed metadata that the quorum's leader, node {leader}, lacks, so it does not follow that \
-             leader: a data directory was restored from a backup. To keep this node's metadata, stop all nodes and replace \
+             leader: a data directory was probably restored from a backup. Save a copy of each node's `raft` first. \
+             To keep this node's metadata, stop all nodes and replace \
              the directory `raft` of the others with a copy of this node's. To keep the leader's, stop this node and remove its \
              directory `raft`"
         );

@@ -165,8 +165,8 @@ fn failure(deleted: &Deleted) -> Option<String> {
     });
     let are_gone = has(ErrorCode::UnknownTopicOrPartition).then(|| {
         format!(
-            ": the offsets of a deleted topic are removed with the group (`ottla group delete \
-             {group}`), or after offsets.retention.minutes"
+            ": the offsets of a deleted topic expire after offsets.retention.minutes; `ottla group delete \
+             {group}` would also remove the group's offsets in all other topics"
         )
     });
     Some(

@@ -236,8 +236,8 @@ impl Repairs {
             ),
             (
                 is_waiting,
-                "a repair waits for a replica that has not answered: start its broker, or skip \
-                 the missing offsets with --skip-lost --force",
+                "a repair waits for a replica that has not answered: start its broker, or, if \
+                 its disk is lost for good, skip the missing offsets with --skip-lost --force",
             ),
             (
                 has(State::InDoubt),

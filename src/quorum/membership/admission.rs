@@ -200,7 +200,8 @@ impl MembershipManager {
                 && !members.contains(&(id, address.clone()))
             {
                 return Err(Outcome::Duplicate(format!(
-                    "node {id} is already running at {other}. Stop that process, or give this node an empty data directory and another --id"
+                    "node {id} is already running at {other}. If this node replaces that process, stop that one. Otherwise give this \
+                     node a new data directory and another --id"
                 )));
             }
         }

@@ -46,7 +46,8 @@ codes! {
     Error {
         /// The store has records at the next offsets of these partitions, so they refuse writes.
         StoreAhead "store-ahead"
-            "stop the nodes and run `ottla quorum recover`, or stop the copy of this cluster; see `ottla remote status`";
+            "if the disks were put back to an older state, stop the nodes and run `ottla quorum recover`; if a copy of this \
+             cluster is running, stop the copy; see `ottla remote status`";
         /// No bootstrap address answers, or the cluster refuses the login or the request. Only the
         /// command line can see this problem, so it raises no alert.
         ClusterUnreachable "cluster-unreachable"
@@ -65,7 +66,7 @@ codes! {
         /// node also reports it for up to two minutes while DNS still gives its old address.
         BrokerUnreachable "broker-unreachable"
             "open the broker's port in the firewall, or correct its advertised.listeners, or raise max.connections if its log \
-             says so; if you stop it, other replicas take over";
+             says so; if you stop it, only partitions with another in-sync replica stay available";
         /// The quorum has no leader, or the reporting node has no contact with it.
         QuorumNoLeader "quorum-no-leader"
             "start a majority of the voters, and check that the nodes reach each other's quorum ports; if a majority has lost its data \
@@ -90,13 +91,13 @@ codes! {
             "wait for the move, which `ottla reassign status` shows, or end it with `ottla reassign cancel`";
         /// A data directory takes no writes.
         DiskFull "disk-full"
-            "free some space, or lower retention.ms or retention.bytes of the largest topics";
+            "free some space, or lower retention.ms or retention.bytes of large topics whose oldest records nobody needs";
         /// A data directory is offline after an I/O error.
         DiskFailed "disk-failed"
             "repair or replace the disk, and restart the broker";
         /// No replica has some offsets, and consumers stop at them.
         RecordsLost "records-lost"
-            "restore a copy of the log, or give up the offsets with `ottla log repair --skip-lost`";
+            "restore a copy of the log, or, if there is none, give up the offsets with `ottla log repair --skip-lost`";
         /// A replica has committed records that its leader lacks.
         ReplicaConflict "replica-conflict"
             "choose one of the two logs with `ottla partition elect`";
@@ -128,7 +129,7 @@ codes! {
             "check the firewall, the leader's advertised.listeners and max.connections, and the credentials of the inter-broker listener";
         /// A disk has less than 1 GiB and less than 10 % free.
         DiskLow "disk-low"
-            "enlarge the disk, or lower retention.ms or retention.bytes of the largest topics";
+            "enlarge the disk, or lower retention.ms or retention.bytes of large topics whose oldest records nobody needs";
         /// A disk hangs, and its replicas are offline meanwhile.
         DiskStalled "disk-stalled"
             "check the disk and the kernel's log; the replicas return when the disk responds";
@@ -140,7 +141,8 @@ codes! {
             "raise the hard limit and restart the node: LimitNOFILE=1048576 under systemd, --ulimit nofile=1048576 in Docker";
         /// The cleaner cannot compact a log, so that log keeps growing.
         CompactionStuck "compaction-stuck"
-            "search the broker's log for \"can't be cleaned\"; compaction resumes once the segment that it names is repaired or deleted";
+            "search the broker's log for \"can't be cleaned\"; compaction resumes once the segment that it names is repaired, \
+             or retention has removed it";
         /// A background job cannot start, or has ended.
         JobFailed "job-failed"
             "check the node's limits on threads, memory and open files, and restart it if the problem stays";
@@ -294,8 +296,8 @@ codes! {
         /// The metrics and the console lack the lag of some groups, because a node has too many, or
         /// because two measurements in a row ran out of time.
         GroupLagIncomplete "group-lag-incomplete"
-            "find unused groups with `ottla group list --state Empty` and delete them with `ottla group delete`, \
-             or lower offsets.retention.minutes";
+            "find idle groups with `ottla group list --state Empty`; if their consumers will not return, delete them with \
+             `ottla group delete`, or lower offsets.retention.minutes";
         /// A transaction has been open for 20 s longer than `transaction.max.timeout.ms`.
         /// Compaction and `read_committed` consumers stop at it.
         TransactionHanging "transaction-hanging"

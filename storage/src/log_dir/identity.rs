@@ -23,7 +23,8 @@ use crate::meta_properties::{MetaProperties, MetaPropertiesError};
 pub enum IdentityError {
     /// The directory belongs to another node.
     #[error(
-        "{path} belongs to node {found}, not {expected}: start with --id {found}, or use another --data directory"
+        "{path} belongs to node {found}, not {expected}: start with --id {found} only if no other machine is node {found} \
+         (see `ottla quorum status`); otherwise use another --data directory"
     )]
     ForeignNode {
         /// The directory.
@@ -53,7 +54,8 @@ pub enum IdentityError {
     },
     /// `meta.properties` cannot be parsed.
     #[error(
-        "{path} is invalid: restore the file, or move the directory away to start with an empty one"
+        "{path} is invalid: restore its meta.properties; if other brokers have its partitions (see `ottla topic describe`), \
+         you can instead move the directory away and start with an empty one"
     )]
     Damaged {
         /// The directory.

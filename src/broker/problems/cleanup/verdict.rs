@@ -160,7 +160,7 @@ impl PartitionCleanupContext<'_> {
                         name(),
                         self.wall.millis_since(*horizon) / 1000
                     ),
-                    cure: format!("start or repair broker {absent}, or remove it with `ottla broker decommission {absent}`"),
+                    cure: format!("start or repair broker {absent}, or run `ottla broker decommission {absent}` if it is gone for good"),
                 })
             }
         }
