@@ -119,10 +119,10 @@ pub(super) fn uncopied(sync: &SyncStatus, is_standby: bool) -> Vec<String> {
     Vec::from_iter((sync.hidden_topics > 0).then(|| hidden(sync.hidden_topics)))
 }
 
-pub(super) const PAUSED: &str = "the mirror is paused: run `ottla mirror resume`, or `ottla mirror promote --force` if a failover has \
-    paused it";
+pub(super) const PAUSED: &str = "the mirror is paused: run `ottla mirror resume`, or `ottla mirror promote NAME --force` if a failover \
+    has paused it";
 const HOLE: &str = "this cluster has lost these records, and has not fetched them again yet: if \
-    this persists, delete the local topic to copy it again";
+    this persists and the source still has all that you need, delete the local topic to copy it again";
 const MISSING_START: &str = "the copy starts later than the source's log, so the mirror will copy \
     the topic again: delete the local topic to begin at once";
 

@@ -18,7 +18,8 @@ pub(super) const NEW_SOURCE: &str = "the source was recovered, restored or creat
     mirror has stopped: keep this copy with `ottla mirror promote --force`, or follow the source \
     with `ottla mirror resume --accept-source`";
 
-const STANDBY_WAYS_OUT: &str = "delete the local topic to copy it again, or fail over to this standby with `ottla mirror promote --force`";
+const STANDBY_WAYS_OUT: &str = "save the records that only this copy has and delete the local topic to copy it again, \
+    or stop the source's clients and fail over to this standby with `ottla mirror promote NAME --force`";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Contradiction {

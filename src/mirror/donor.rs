@@ -72,7 +72,8 @@ async fn supply_patch(
         };
         ensure!(
             !piece.may_revive_keys(around),
-            "the topic was compacted, so a repair could bring deleted keys back: delete the local topic to copy it again"
+            "the topic was compacted, so a repair could bring deleted keys back: if the source still has all that you need, \
+                 delete the local topic to copy it again"
         );
     }
     Ok(Some(Lent::Records {

@@ -225,7 +225,8 @@ fn copy_again(image: &MetadataImage, name: &str, topics: &[String]) -> Result<Mi
                 .topics()
                 .by_name(topic)
                 .is_none_or(|it| image.mirrors().writer_of(it.id()) == Some(name)),
-            "the topic {topic} is writable in this cluster: delete it first, so that the mirror can copy it again"
+            "the topic {topic} is writable in this cluster: save the records that were written here and delete it, \
+             so that the mirror can copy it again"
         );
     }
     mirror.promoted.retain(|it| !topics.contains(it));

@@ -19,7 +19,8 @@ use ottla_storage::{LeaderEpoch, Offset};
 use super::contradiction::Contradiction;
 
 /// Advice for the operator when a partition's history differs from the source's.
-pub(super) const WAYS_OUT: &str = "delete the local topic to copy it again, or keep this copy with `ottla mirror promote --force --topic`";
+pub(super) const WAYS_OUT: &str = "save the records that only this copy has and delete the local topic to copy it again, \
+    or keep this copy with `ottla mirror promote NAME --force --topic TOPIC`";
 
 /// Advice for the operator when the source has compacted a partition before it was copied.
 pub(super) const COPY_AGAIN: &str = "raise delete.retention.ms at the source above the time that a \
@@ -343,7 +344,7 @@ impl Progress {
         if log.remote_end > Some(from) {
             return Err(format!(
                 "the records from offset {from} on never reached the source, and tiered storage \
-                 cannot truncate them: delete the local topic to copy it again"
+                 cannot truncate them: save them, and delete the local topic to copy it again"
             ));
         }
         // Each replica compacts by itself, so the leader's log says nothing about what the others
@@ -351,7 +352,7 @@ impl Progress {
         if self.rules.tombstone_retention.is_some() && from > log.start {
             return Err(format!(
                 "the records from offset {from} on never reached the source, and compaction may have removed older values in their favour: \
-                 delete the local topic to copy it again"
+                 save those records, and delete the local topic to copy it again"
             ));
         }
         Ok(Some(Step::SetAside(from)))

@@ -88,8 +88,9 @@ pub(super) fn compare_sets(
         ));
     } else if !gone.is_empty() {
         status.problems.push(format!(
-            "the source has deleted the topic {}, or hides it from the mirror's user: delete it \
-             here too, or keep this copy with `ottla mirror promote --force --topic`",
+            "the source has deleted the topic {}, or hides it from the mirror's user: if an \
+             administrator's `ottla topic list` there lacks it and nobody needs it, delete it \
+             here too, or keep this copy with `ottla mirror promote {name} --force --topic TOPIC`",
             gone.join(", ")
         ));
     }
@@ -244,7 +245,7 @@ impl Comparison<'_> {
                 state.mirror
             )),
             _ => Err(
-                "a local topic of that name already exists: delete it, or leave it out with \
+                "a local topic of that name already exists: delete it if nobody needs its records, or leave it out with \
                  --exclude; if the source is a promoted mirror of it, create the mirror with \
                  --reverse"
                     .to_owned(),

@@ -31,7 +31,8 @@ const STALLED_AFTER: Duration = Duration::from_secs(20);
 
 const CONNECTING: &str = "the mirror is connecting to the source";
 const PROMOTING: &str = "if no `ottla mirror promote` is running, it was interrupted: run it again, or run `ottla mirror resume`";
-const DAMAGED: &str = "the local log is damaged: if `ottla log repair` shows no progress, delete the local topic to copy it again";
+const DAMAGED: &str = "the local log is damaged: if `ottla log repair` shows no progress and the source still has all that \
+    you need, delete the local topic to copy it again";
 const UNCONFIRMED: &str =
     "the local replicas have not confirmed the last records: run `ottla cluster health`";
 const NOT_SENT: &str = "the source has further records but does not send them: if they are tiered, check its object store";

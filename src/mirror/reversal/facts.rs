@@ -27,7 +27,7 @@ use crate::sync::Syncer;
 
 const LEADERS: &str = "cannot read this cluster's partitions, which must all have leaders";
 const BATCHES: &str = "cannot compare the last records that the two clusters share; repair the log or the object store that has \
-    them, or delete the local topic to copy it again";
+    them, or save the records that only this cluster has and delete the local topic to copy it again";
 
 /// A local topic and its promoted copy.
 pub(super) struct Pair<'a> {
