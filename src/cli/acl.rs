@@ -19,7 +19,7 @@ use ottla_client::{Client, all_acls_request, read_acls, told};
 use ottla_metadata::acl::Acl;
 
 pub(crate) use add::create;
-pub(crate) use remove::remove as delete;
+pub(crate) use remove::{command_to_remove, remove as delete};
 pub(crate) use rules::Rules;
 pub(crate) use words::principal;
 

@@ -3,13 +3,14 @@
 
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{Client, told};
-use ottla_metadata::acl::Acl;
+use ottla_metadata::acl::{Acl, PatternType, ResourceType};
 use ottla_wire::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 
 use super::Acls;
 use super::list::Filter;
 use super::selection::Reach;
 use crate::dry_run::DryRun;
+use crate::group::ahead::shell_word;
 use crate::output::{Report as _, print};
 use crate::{Reporting, confirm};
 
@@ -49,6 +50,29 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let is_on = options.dry_run;
     DryRun { is_on }.note_unvalidated();
     print(&Acls::of(&acls), options.reporting.format())
+}
+
+/// The command that removes this ACL and no other. `None` if no flag selects its resource.
+pub(crate) fn command_to_remove(acl: &Acl) -> Option<String> {
+    let name = shell_word(&acl.name);
+    let resource = match acl.resource_type {
+        ResourceType::Topic => format!("--topic={name}"),
+        ResourceType::Group => format!("--group={name}"),
+        ResourceType::TransactionalId => format!("--transactional-id={name}"),
+        ResourceType::Cluster if acl.pattern_type == PatternType::Literal => "--cluster".to_owned(),
+        _ => return None,
+    };
+    let prefixed = match acl.pattern_type {
+        PatternType::Literal => "",
+        PatternType::Prefixed => " --prefixed",
+    };
+    Some(format!(
+        "ottla acl remove --{}={} --host={} --operation={} {resource}{prefixed}",
+        acl.permission.name().to_ascii_lowercase(),
+        shell_word(&acl.principal),
+        shell_word(&acl.host),
+        acl.operation.name()
+    ))
 }
 
 pub(crate) async fn remove(client: &mut Client, acls: &[Acl]) -> Result<()> {

@@ -90,6 +90,10 @@ impl Cluster {
         };
         for section in Section::ALL {
             if !files.owned.has(section) && !files.declares(section) {
+                if section == Section::Acls && files.declares(Section::Users) {
+                    // These serve only a warning, so a failure to read them is no error.
+                    found.foreign_acls = acl::all(&mut self.client).await.unwrap_or_default();
+                }
                 continue;
             }
             match self.read(section, files, &mut found).await {

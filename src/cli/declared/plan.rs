@@ -189,6 +189,7 @@ pub(super) fn plan(files: &Declared, cluster: &Observed) -> Plan {
         }
     }
     planner.remove_acls();
+    planner.warn_of_remaining_rights();
     for (name, topics) in &wanted.queue_topics {
         for topic in topics {
             planner.start_queue(name, topic);

@@ -411,3 +411,30 @@ fn a_plan_names_its_cluster_and_what_a_deletion_takes() {
     lab.try_run("apply - --yes", "cluster-id = 'staging'\n[topic.new]")
         .assert_said(1, &["for the cluster staging", id]);
 }
+
+/// The command in backticks that starts with `ottla` and `start`, without a shell's quotes.
+fn advised(said: &str, start: &str) -> String {
+    let mut commands = said.split('`').filter_map(|it| it.strip_prefix("ottla "));
+    commands
+        .find(|it| it.starts_with(start))
+        .expect(said)
+        .replace('\'', "")
+}
+
+/// Taking Write out of an entry gave only "no differences", and the user could still write.
+#[test]
+fn a_narrowed_acl_names_the_rights_that_remain() {
+    let lab = secured(&[]);
+    lab.admin("acl add --allow app --allow other --operation read,write --topic pay --prefixed");
+    lab.try_admin("diff -", "user.app.absent = true")
+        .assert_said(0, &["to Read", "to Write"]);
+    let file = "[[acl]]\nallow = 'app'\noperations = 'read'\ntopic = 'pay*'";
+    let applied = lab.try_admin("apply - --yes", file);
+    applied.assert_said(0, &["to Write", "Other files may"]);
+    let cure = advised(&applied.stderr(), "acl remove");
+    lab.admin(&format!("{cure} --yes"));
+    let compared = lab.try_admin("diff -", file);
+    assert_eq!(compared.code(), 0);
+    assert!(!compared.stderr().contains("warning"));
+    lab.admin("acl check other write topic:pay");
+}

@@ -13,6 +13,7 @@ use ottla_security::authorizer::{Authorizer, Caller, Resource};
 use ottla_security::principal::{self, EVERYBODY};
 
 use super::{Action, Effect, Planner, Risk, Step};
+use crate::acl::command_to_remove;
 use crate::declared::state::{Id, State};
 
 fn mechanisms(hashes: &[ScramHash]) -> String {
@@ -120,6 +121,40 @@ impl Planner<'_> {
             }
             self.add(step);
         }
+    }
+
+    /// Taking an operation out of an entry only leaves its ACL undeclared, although the author may
+    /// believe that the right is revoked.
+    pub(super) fn warn_of_remaining_rights(&mut self) {
+        let principal_of = |id: &Id| match id {
+            Id::Acl(acl) => Some(acl.principal.clone()),
+            Id::User(name) => Some(principal::of_user(name).to_string()),
+            _ => None,
+        };
+        let named: BTreeSet<String> = self
+            .files
+            .places
+            .keys()
+            .filter_map(principal_of)
+            .collect_tree();
+        let mut lines = Vec::new();
+        for acl in &self.cluster.foreign_acls {
+            if acl.permission == Permission::Allow && named.contains(&acl.principal) {
+                lines.push(match command_to_remove(acl) {
+                    Some(command) => format!("{acl} (`{command}`)"),
+                    None => acl.to_string(),
+                });
+            }
+        }
+        if lines.is_empty() {
+            return;
+        }
+        lines.sort();
+        self.plan.warnings.push(format!(
+            "principals that these files name keep the following rights, which these files do not declare. Other files may \
+             declare them. If none does and a right is not needed, declare it with absent = true, or run its command:\n  {}",
+            lines.join("\n  ")
+        ));
     }
 
     pub(super) fn check_own_access(&mut self) {
