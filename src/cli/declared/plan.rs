@@ -22,6 +22,7 @@ use serde::Serialize;
 
 pub(super) use self::risk::Risk;
 use super::state::{Declared, Id, Observed, Settings, Topic, Version};
+use crate::group::ahead::shell_word;
 use crate::queue::NEEDED_BY_QUEUES;
 
 #[derive(Debug, Default, PartialEq)]
@@ -128,6 +129,24 @@ impl Step {
 
 fn keys<'a, K: Ord, V>(one: &'a BTreeMap<K, V>, other: &'a BTreeMap<K, V>) -> BTreeSet<&'a K> {
     one.keys().chain(other.keys()).collect_tree()
+}
+
+fn command_to_create(name: &str, topic: &Topic) -> String {
+    let mut words = vec![format!("ottla topic create {name}")];
+    words.extend(topic.partitions.map(|it| format!("--partitions {it}")));
+    words.extend(
+        topic
+            .replication_factor
+            .map(|it| format!("--replication-factor {it}")),
+    );
+    for (key, value) in &topic.settings {
+        words.push(format!(
+            "--config {}={}",
+            shell_word(key),
+            shell_word(value)
+        ));
+    }
+    words.join(" ")
 }
 
 struct Planner<'a> {
@@ -303,7 +322,8 @@ impl Planner<'_> {
         if self.cluster.restorable_topics.contains(&name) {
             self.refuse(id, &format!(
                 "it was deleted, and `ottla topic restore {name}` brings its records back. To start with an empty topic instead, \
-                 run `ottla topic create {name}`"
+                 run `{}`",
+                command_to_create(&name, wanted)
             ));
         }
         // The cluster validates each new topic separately, so it would not detect this collision.

@@ -438,3 +438,15 @@ fn a_narrowed_acl_names_the_rights_that_remain() {
     assert!(!compared.stderr().contains("warning"));
     lab.admin("acl check other write topic:pay");
 }
+
+/// The advised command ignored the file, so the topic got the cluster's defaults.
+#[test]
+fn the_advised_fresh_start_makes_the_declared_topic() {
+    let lab = Lab::start();
+    let file = "[topic.stock]\npartitions = 2\ncleanup.policy = 'compact,delete'";
+    lab.run("apply - --yes", file);
+    lab.run("topic delete stock --yes", "");
+    let refused = lab.try_run("apply - --yes", file);
+    lab.run(&advised(&refused.stderr(), "topic create"), "");
+    assert_eq!(lab.run("diff -", file), "no differences\n");
+}
