@@ -170,7 +170,8 @@ pub(super) fn plan(files: &Declared, cluster: &Observed) -> Plan {
     planner.pin_inherited_values();
     planner.configure(&Id::Settings, &found.settings, &wanted.settings);
     for (name, topic) in &wanted.topics {
-        planner.topic(&Id::Topic(name.clone()), found.topics.get(name), topic);
+        let topic = planner.with_room_for_letters(name, topic.clone());
+        planner.topic(&Id::Topic(name.clone()), found.topics.get(name), &topic);
     }
     let is_only_implied = |name: &String| {
         files.dead_letter_topics.contains(name) && !files.names(&Id::Topic(name.clone()))

@@ -450,3 +450,15 @@ fn the_advised_fresh_start_makes_the_declared_topic() {
     lab.run(&advised(&refused.stderr(), "topic create"), "");
     assert_eq!(lab.run("diff -", file), "no differences\n");
 }
+
+/// Declaring the topic reset its size limit, so the letters of large jobs were empty.
+#[test]
+fn a_declared_dead_letter_topic_has_room_for_the_largest_job() {
+    let lab = Lab::with(super::GROUPS);
+    let implied = "topic.q.max.message.bytes = 5000000\nqueue.q = { topic = 'q', dead-letter-topic = 'dlq.q' }";
+    let declared = format!("{implied}\ntopic.'dlq.q'.retention.ms = '30d'");
+    assert!(lab.run("apply - --dry-run", &declared).contains("5001024"));
+    lab.run("apply - --yes", implied);
+    lab.run("apply - --yes", &declared);
+    assert!(lab.run("topic config list dlq.q", "").contains("5001024"));
+}

@@ -52,8 +52,26 @@ impl Planner<'_> {
         self.configure(&Id::Topic(name.to_owned()), &found.settings, &wanted);
     }
 
-    /// The topic gets the settings that `ottla queue create` would give it.
-    fn create_dead_letter_topic(&mut self, name: &str) {
+    /// Completes a dead-letter topic that declares no size limit. An existing one keeps its limit,
+    /// and a new one gets room for the largest job.
+    pub(super) fn with_room_for_letters(&self, name: &str, mut topic: Topic) -> Topic {
+        if !self.files.dead_letter_topics.contains(name) {
+            return topic;
+        }
+        let size = match self.cluster.state.topics.get(name) {
+            Some(found) => found.settings.get(SIZE_SETTING).cloned(),
+            None => self.letter_size(name),
+        };
+        if let Some(size) = size {
+            topic
+                .settings
+                .entry(SIZE_SETTING.to_owned())
+                .or_insert(size);
+        }
+        topic
+    }
+
+    fn letter_size(&self, name: &str) -> Option<String> {
         let wanted = &self.files.state;
         let queues = wanted
             .groups
@@ -70,20 +88,20 @@ impl Planner<'_> {
             let size = declared.or_else(|| self.cluster.job_size_limits.get(name))?;
             size.parse::<i32>().ok()
         });
-        let mut settings = Settings::from(
+        Some(job_sizes.max()?.saturating_add(LETTER_OVERHEAD).to_string())
+    }
+
+    /// The topic gets the settings that `ottla queue create` would give it.
+    fn create_dead_letter_topic(&mut self, name: &str) {
+        let settings = Settings::from(
             LETTER_TOPIC_SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())),
         );
-        if let Some(size) = job_sizes.max() {
-            settings.insert(
-                SIZE_SETTING.to_owned(),
-                size.saturating_add(LETTER_OVERHEAD).to_string(),
-            );
-        }
         let topic = Topic {
             partitions: Some(1),
             replication_factor: None,
             settings,
         };
+        let topic = self.with_room_for_letters(name, topic);
         self.create_topic(&Id::Topic(name.to_owned()), &topic);
     }
 }
