@@ -15,7 +15,8 @@ use ottla_config::share::TAKES_DEAD_LETTERS;
 use ottla_wire::error_code::ErrorCode;
 
 pub(crate) use self::create::{
-    LETTER_OVERHEAD, LETTER_TOPIC_SETTINGS, SIZE_SETTING, required_prefix,
+    LETTER_OVERHEAD, LETTER_TOPIC_SETTINGS, RETRY_DELAY_MAX, SIZE_SETTING, needed_retry_delay_max,
+    required_prefix,
 };
 use crate::configs::{self, Kind};
 use crate::group::redrive;

@@ -25,7 +25,7 @@ use crate::output::{Report, Table, print, printable};
 use crate::{Reporting, say, topic, value};
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
-const RETRY_DELAY_MAX: &str = "share.retry.delay.max.ms";
+pub(crate) const RETRY_DELAY_MAX: &str = "share.retry.delay.max.ms";
 const PREFIX_SETTING: &str = "errors.deadletterqueue.topic.name.prefix";
 const DEFAULT_PREFIX: &str = "dlq.";
 pub(crate) const SIZE_SETTING: &str = "max.message.bytes";
@@ -297,6 +297,14 @@ pub(super) fn value_of<'a>(settings: &'a [Entry], key: &str) -> Option<&'a str> 
     entry.value.as_deref().filter(|value| !value.is_empty())
 }
 
+/// The new maximum that a retry delay needs, if it exceeds the present one.
+pub(crate) fn needed_retry_delay_max(
+    delay: Option<Duration>,
+    max: Option<Duration>,
+) -> Option<Duration> {
+    delay.filter(|delay| max.is_some_and(|max| *delay > max))
+}
+
 /// A flag that was left out keeps the group's `current` value.
 fn changed_settings(
     options: &Options,
@@ -304,9 +312,7 @@ fn changed_settings(
     current: &[Entry],
     retry_delay_max: Option<Duration>,
 ) -> BTreeMap<&'static str, String> {
-    let needed_max = options
-        .retry_delay
-        .filter(|delay| retry_delay_max.is_some_and(|max| *delay > max));
+    let needed_max = needed_retry_delay_max(options.retry_delay, retry_delay_max);
     let millis = |time: Duration| time.as_millis().to_string();
     let wanted = [
         (OFFSET_RESET, Some("earliest".to_owned())),

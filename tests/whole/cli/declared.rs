@@ -462,3 +462,14 @@ fn a_declared_dead_letter_topic_has_room_for_the_largest_job() {
     lab.run("apply - --yes", &declared);
     assert!(lab.run("topic config list dlq.q", "").contains("5001024"));
 }
+
+/// A delay above the default maximum worked only in `queue create`.
+#[test]
+fn a_long_retry_delay_raises_its_maximum() {
+    let lab = Lab::with(super::GROUPS);
+    let file = "[queue.q]\nretry-delay = '2h'";
+    lab.run("apply - --yes", file);
+    lab.run("diff -", &format!("{file}\nmax-retry-delay = '2h'"));
+    lab.try_run("apply - --yes", &format!("{file}\nmax-retry-delay = '1h'"))
+        .assert_said(1, &["must not exceed"]);
+}

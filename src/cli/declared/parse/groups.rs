@@ -8,15 +8,18 @@ use super::Parser;
 use crate::declared::document::{Node, is_same_key};
 use crate::declared::settings;
 use crate::declared::state::{Declared, Id, Settings};
-use crate::queue::{COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY};
+use crate::queue::{
+    COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY, RETRY_DELAY_MAX, needed_retry_delay_max,
+};
 use crate::value;
 
 /// Each option name with its setting.
-const WORDS: [(&str, &str); 5] = [
+const WORDS: [(&str, &str); 6] = [
     ("lock", LOCK),
     ("visibility-timeout", LOCK),
     ("max-deliveries", DELIVERY_LIMIT),
     ("retry-delay", RETRY_DELAY),
+    ("max-retry-delay", RETRY_DELAY_MAX),
     ("dead-letter-topic", DEAD_LETTER_TOPIC),
 ];
 
@@ -40,7 +43,7 @@ impl Parser<'_> {
             }
             let setting = word.unwrap_or(&key);
             let value = match word {
-                Some(LOCK | RETRY_DELAY) => value::duration(node.text()?)
+                Some(LOCK | RETRY_DELAY | RETRY_DELAY_MAX) => value::duration(node.text()?)
                     .map_err(|it| node.invalid(it))?
                     .as_millis()
                     .to_string(),
@@ -53,6 +56,16 @@ impl Parser<'_> {
             if values.insert(setting.to_owned(), value).is_some() {
                 return Err(node.error(format!("{setting} is given under two names: remove one")));
             }
+        }
+        let delay = values
+            .get(RETRY_DELAY)
+            .and_then(|it| value::duration(it).ok());
+        let default_max = settings::definition(&id, RETRY_DELAY_MAX)
+            .and_then(|it| value::duration(it.default?).ok());
+        if let Some(max) = needed_retry_delay_max(delay, default_max) {
+            values
+                .entry(RETRY_DELAY_MAX.to_owned())
+                .or_insert_with(|| max.as_millis().to_string());
         }
         if keeps_letters {
             values
