@@ -20,7 +20,7 @@ use super::settings;
 use super::state::{Caller, ClusterName, Declared, Id, Observed, Topic};
 use crate::configs::{self, Kind};
 use crate::group::share;
-use crate::queue::{SIZE_SETTING, required_prefix};
+use crate::queue::{SIZE_SETTING, partitions_of, required_prefix};
 use crate::registry::{Location, Refusal, Registry};
 use crate::{Connect, access, acl, quota, reassign, topic, user};
 
@@ -307,6 +307,27 @@ async fn groups(client: &mut Client, files: &Declared, found: &mut Observed) -> 
         }
         if !values.own.is_empty() {
             found.state.groups.insert(name, values.own);
+        }
+    }
+    for (name, wanted) in &files.state.queue_topics {
+        let started = found.state.queue_topics.get(name);
+        if started.is_some_and(|it| wanted.is_subset(it)) {
+            continue;
+        }
+        // After a failure or for an unknown topic, the plan keeps its step, whose validation
+        // reports the cause.
+        if !matches!(share::member_count(client, name).await, Ok(Some(1..))) {
+            continue;
+        }
+        let left = found.left_to_workers.entry(name.clone()).or_default();
+        for topic in wanted {
+            if files.state.topics.contains_key(topic)
+                || partitions_of(client, topic)
+                    .await
+                    .is_ok_and(|it| !it.is_empty())
+            {
+                left.insert(topic.clone());
+            }
         }
     }
     Ok(())

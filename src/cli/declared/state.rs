@@ -214,6 +214,9 @@ pub(super) struct Observed {
     pub(super) job_size_limits: BTreeMap<String, String>,
     /// The prefix that the brokers require in a dead-letter topic's name, if known.
     pub(super) dead_letter_prefix: Option<String>,
+    /// The declared topics of each queue that only its workers can start, because a coordinator
+    /// sets no position while a queue has workers.
+    pub(super) left_to_workers: BTreeMap<String, BTreeSet<String>>,
     pub(super) foreign_acls: Vec<Acl>,
     pub(super) foreign_subjects: BTreeMap<String, Subject>,
     /// The mode of the whole registry, unless it is READWRITE.

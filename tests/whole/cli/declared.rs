@@ -7,6 +7,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rustix::process::Signal;
 
+use super::member::Consumer;
 use super::secured::{ADMIN, secured};
 use crate::lab::Lab;
 use crate::lab::run::signal;
@@ -472,4 +473,22 @@ fn a_long_retry_delay_raises_its_maximum() {
     lab.run("diff -", &format!("{file}\nmax-retry-delay = '2h'"));
     lab.try_run("apply - --yes", &format!("{file}\nmax-retry-delay = '1h'"))
         .assert_said(1, &["must not exceed"]);
+}
+
+/// The dry run passed, and the real run failed after it had created the topic.
+#[test]
+fn a_topic_is_added_to_a_queue_that_has_workers() {
+    let lab = Lab::with(super::GROUPS);
+    lab.run("produce old", "a\n");
+    lab.run("apply - --yes", "queue.q.topics = 'old'");
+    let mut worker = Consumer::of(lab.background("consume old --queue q"));
+    assert_eq!(worker.line(), "a\n");
+    let file = "queue.q.topics = ['old', 'new']";
+    lab.try_run("apply - --dry-run", file)
+        .assert_said(1, &["new does not exist"]);
+    lab.try_run("apply - --yes", &format!("{file}\n[topic.new]"))
+        .assert_said(0, &["once they subscribe"]);
+    lab.run("produce new", "b\n");
+    assert_eq!(lab.run("consume new --queue q -n 1", ""), "b\n");
+    assert_eq!(worker.end(Signal::TERM), "");
 }

@@ -26,6 +26,13 @@ impl Planner<'_> {
                     ),
                 );
             }
+            let left = self.cluster.left_to_workers.get(name);
+            if left.is_some_and(|topics| topics.contains(topic)) {
+                let text = format!(
+                    "it has workers, so it reads {topic} only once they subscribe to that topic"
+                );
+                return self.warn(&id, &text);
+            }
             let step = Step::new(&id, Effect::Change, Action::StartQueue(topic.to_owned()));
             self.add(step.editing("topic", None, Some(topic)));
         }
