@@ -19,6 +19,7 @@ pub(crate) use self::create::{
     required_prefix,
 };
 use crate::configs::{self, Kind};
+use crate::group::ahead::shell_word;
 use crate::group::redrive;
 use crate::say;
 
@@ -94,5 +95,6 @@ pub(crate) async fn review_dead_letter_topic(client: &mut Client, topic: &str) {
 }
 
 pub(crate) fn how_to_remove(queue: &str, topic: &str) -> String {
+    let queue = shell_word(queue);
     format!("`ottla group delete-offsets {queue} --topic {topic}` removes it from the queue")
 }

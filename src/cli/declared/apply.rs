@@ -15,8 +15,10 @@ use super::observe::Cluster;
 use super::owned::Owned;
 use super::plan::{Action, Effect, Plan, Risk, plan};
 use super::shown::Shown;
-use super::state::{Declared, Observed};
+use super::state::{Declared, Id, Observed};
 use super::{files, settings, usage};
+use crate::group::ahead::shell_word;
+use crate::group::share;
 use crate::output::{counted, joined, print};
 use crate::reassign::Moving;
 use crate::registry::Location;
@@ -187,15 +189,31 @@ fn check_consent(planned: &Plan, declared: &Declared, allowed: &[Risk]) -> Resul
     ensure!(
         undeclared.is_empty(),
         "nothing was changed, because the plan would delete what matches [owns] and is not declared: {undeclared}. To leave that \
-         alone, add --keep-undeclared. To delete a resource, declare it with absent = true"
+         alone, add --keep-undeclared. If no other files declare a resource and nobody uses it (the plan shows a topic's \
+         readers), declare it with absent = true to delete it"
     );
+    let absent = listed(
+        blocked
+            .clone()
+            .filter(|it| it.effect == Effect::Delete && !matches!(it.id, Id::Version(..)))
+            .map(|it| declared.locate(&it.id)),
+    );
+    let way_to_keep = if absent.is_empty() {
+        "to keep a value, declare it".to_owned()
+    } else {
+        format!(
+            "the plan deletes what has absent = true ({absent}). Somebody may have created it again, so check the plan, which \
+             shows a topic's records and readers. To keep a resource, remove absent = true and declare its values, or remove its \
+             entry if the files do not own it"
+        )
+    };
     let missing: BTreeSet<_> = blocked
         .flat_map(|it| &it.risks)
         .filter(is_missing)
         .collect_tree();
     ensure!(
         missing.is_empty(),
-        "nothing was changed: to keep a value, declare it; if you want the marked changes, add --allow {}",
+        "nothing was changed: {way_to_keep}; if you want the marked changes, add --allow {}",
         joined(&Vec::from_iter(missing))
     );
     Ok(())
@@ -239,16 +257,31 @@ fn note_new_queues(declared: &Declared, found: &Observed) {
     }
 }
 
-/// Warns about problems that no plan corrects: additional topics of a queue, and a dead-letter
-/// topic that is missing or does not accept dead letters.
+/// Warns about problems that no plan corrects: an absent queue that still exists, additional
+/// topics of a queue, and a dead-letter topic that is missing or does not accept dead letters.
 async fn review_queues(client: &mut Client, declared: &Declared, found: &Observed) {
+    for id in declared.places.keys() {
+        if let Id::Group(name) = id
+            && !declared.state.groups.contains_key(name)
+            && matches!(share::member_count(client, name).await, Ok(Some(_)))
+        {
+            let name = shell_word(name);
+            say(&format!(
+                "warning: absent = true removes only the settings of queue {name}, so it stays in `ottla queue list` and keeps no \
+                 dead letters. If `ottla queue describe {name}` shows no workers and no jobs that you need, \
+                 `ottla queue delete {name}` deletes it"
+            ));
+        }
+    }
     for (name, wanted) in &declared.state.queue_topics {
         let Some(started) = found.state.queue_topics.get(name) else {
             continue;
         };
         for topic in started.difference(wanted) {
             say(&format!(
-                "warning: queue {name} also has the topic {topic}. To keep it, add it to topics; {}, with its position",
+                "warning: queue {name} also has the topic {topic}. To keep it, add it to topics. If no worker needs it \
+                 (`ottla group describe {} --members` shows the workers), {}, with its position",
+                shell_word(name),
                 queue::how_to_remove(name, topic)
             ));
         }

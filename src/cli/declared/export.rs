@@ -122,7 +122,7 @@ fn save(directory: &Path, files: &BTreeMap<String, String>, may_replace: bool) -
         let path = directory.join(name);
         ensure!(
             may_replace || !path.exists(),
-            "{} exists: add --force to replace it, or name another directory",
+            "{} exists: name another directory and compare the two. If it has no edits that you need, add --force to replace it",
             path.display()
         );
     }

@@ -492,3 +492,18 @@ fn a_topic_is_added_to_a_queue_that_has_workers() {
     assert_eq!(lab.run("consume new --queue q -n 1", ""), "b\n");
     assert_eq!(worker.end(Signal::TERM), "");
 }
+
+/// The only advice for a topic that was created again was to delete it, and an absent queue stayed
+/// without a word.
+#[test]
+fn absent_entries_explain_how_to_keep_a_topic_and_to_delete_a_queue() {
+    let lab = Lab::with(super::GROUPS);
+    lab.run("queue create q", "");
+    lab.try_run("apply - --yes", "topic.q.absent = true")
+        .assert_said(1, &["remove absent = true", "--allow delete-topics"]);
+    let file = "queue.q.absent = true";
+    lab.run("apply - --yes --allow delete", file);
+    let cure = advised(&lab.try_run("diff -", file).stderr(), "queue delete");
+    lab.run(&format!("{cure} --yes"), "");
+    assert!(!lab.try_run("diff -", file).stderr().contains("warning"));
+}

@@ -237,7 +237,10 @@ impl<'a> Planner<'a> {
         if let Some(mode) = &cluster.registry_mode
             && self.plan.steps.len() > steps_before
         {
-            self.plan.obstacles.push(format!("the schema registry is in the mode {mode}: run `ottla schema config --mode READWRITE`"));
+            self.plan.obstacles.push(format!(
+                "the schema registry is in the mode {mode}: if no import or mirror needs that mode (`ottla mirror list` shows \
+                 the mirrors), run `ottla schema config --mode READWRITE`"
+            ));
         }
     }
 
