@@ -149,9 +149,28 @@ pub(super) fn check_removal<'a>(
     bail!("nothing was changed: {reason} (`ottla {command}` lists the settings)")
 }
 
+/// Points out valid settings that may not do what the user expects.
+pub(super) fn review(settings: &[KeyValue]) {
+    note_flush(settings);
+    for KeyValue { key, value } in settings {
+        if let Some(warning) = warning_on_retention(key, value) {
+            say(&format!("warning: {warning}"));
+        }
+    }
+}
+
+/// A retention below one second that has no unit was probably meant as days or hours.
+pub(super) fn warning_on_retention(key: &str, value: &str) -> Option<String> {
+    let is_retention = key.trim_start_matches("log.") == topic_keys::RETENTION_MS.key.name;
+    let is_tiny = matches!(value.parse::<u16>(), Ok(1..1000));
+    (is_retention && is_tiny).then(|| {
+        format!("{key}={value} keeps records for only {value} ms; if you mean days, write {value}d")
+    })
+}
+
 /// Notes that `flush.messages`, or its broker setting, guarantees less than in Kafka if it is set
 /// above 1 without `flush.on.ack`.
-pub(super) fn note_flush(settings: &[KeyValue]) {
+fn note_flush(settings: &[KeyValue]) {
     let is_waiting =
         |it: &KeyValue| it.key == topic_keys::FLUSH_ON_ACK.key.name && it.value == "true";
     if settings.iter().any(is_waiting) {

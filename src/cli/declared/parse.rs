@@ -19,6 +19,7 @@ use super::document::{self, Node, is_same_key};
 use super::owned::{self, Section};
 use super::settings;
 use super::state::{Declared, Id, Password, REGISTRY, Settings, Topic};
+use crate::configs::warning_on_retention;
 use crate::registry::Stored;
 
 pub(super) use self::acls::RESOURCES;
@@ -228,7 +229,11 @@ impl Parser<'_> {
             .iter()
             .map(Node::text)
             .collect::<Result<Vec<_>>>()?;
-        settings::canonical(id, key, &items.join(",")).map_err(|error| node.error(error))
+        let text = items.join(",");
+        if let Some(warning) = warning_on_retention(key, &text) {
+            self.declared.warnings.push(node.error(warning).to_string());
+        }
+        settings::canonical(id, key, &text).map_err(|error| node.error(error))
     }
 
     fn cluster_settings(&mut self, table: &Node) -> Result<()> {

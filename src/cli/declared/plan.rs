@@ -246,6 +246,16 @@ impl Planner<'_> {
         let mut step = Step::new(id, Effect::Change, Action::Configure).editing_all(from, to);
         let inherited = self.cluster.inherited.get(id);
         for edit in &step.edits {
+            if edit.key == topic_keys::FLUSH_ON_ACK.key.name
+                && edit.from.as_deref() == Some("true")
+                && edit.to.is_none()
+            {
+                self.warn(
+                    id,
+                    "flush.on.ack returns to its default, so records may be acknowledged before they are on disk: to keep it, \
+                     declare flush.on.ack = true",
+                );
+            }
             let fallback = inherited.and_then(|it| it.get(&edit.key));
             step.risks
                 .extend(risk::of_edit(edit, fallback.map(String::as_str)));

@@ -232,6 +232,6 @@ pub(super) async fn alter_configs(
             outcomes.done(name, edits.done("changed"));
         }
     }
-    configs::note_flush(&edits.set);
+    configs::review(&edits.set);
     Ok(())
 }

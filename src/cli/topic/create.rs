@@ -65,7 +65,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         validate_only: options.dry_run,
     };
     let answer = client.call_any(&request).await?;
-    configs::note_flush(&options.config);
+    configs::review(&options.config);
     let created = if options.dry_run { "valid" } else { "created" };
     let mut outcomes = Outcomes::default();
     for topic in &answer.decode()?.topics {

@@ -507,3 +507,13 @@ fn absent_entries_explain_how_to_keep_a_topic_and_to_delete_a_queue() {
     lab.run(&format!("{cure} --yes"), "");
     assert!(!lab.try_run("diff -", file).stderr().contains("warning"));
 }
+
+/// Both passed without a warning.
+#[test]
+fn a_tiny_retention_and_a_dropped_flush_on_ack_cause_warnings() {
+    let lab = Lab::start();
+    lab.try_run("topic create t -c retention.ms=7 -c flush.on.ack=true", "")
+        .assert_said(0, &["write 7d"]);
+    lab.try_run("apply - --yes", "topic.t.retention.ms = 7")
+        .assert_said(0, &["write 7d", "declare flush.on.ack = true"]);
+}

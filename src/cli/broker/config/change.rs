@@ -59,7 +59,7 @@ pub(super) async fn set(Set { settings, options }: Set) -> Result<()> {
         .iter()
         .map(|one| (one.key.as_str(), Some(one.value.clone())));
     change(values.collect(), &options).await?;
-    configs::note_flush(&settings);
+    configs::review(&settings);
     Ok(())
 }
 
