@@ -2,22 +2,28 @@
 
 use std::io::{self, Write};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use ottla_client::{Client, if_denied};
+use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::delete_groups::DeleteGroupsRequest;
 use serde::Serialize;
 
 use super::inspect::inspect;
+use super::list;
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, print};
-use crate::{Reporting, confirm, message};
+use crate::topic::selection::compile;
+use crate::{Reporting, access, confirm, message};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
     /// The groups to delete
     #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
+    /// Treat each GROUP as a regular expression that must match the whole name
+    #[arg(short, long)]
+    regex: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -71,12 +77,17 @@ impl Report for Outcomes {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
+    let groups = if options.regex {
+        matching(&mut options.reporting.connect.client()?, &options.groups).await?
+    } else {
+        options.groups
+    };
     if !options.yes && !options.dry_run.is_on {
-        confirm::deletion_of(&format!("{} and all offsets", options.groups.join(", ")))?;
+        confirm::deletion_of(&format!("{}, with all offsets", listed(&groups)))?;
     }
     let mut client = options.reporting.connect.client()?;
     let mut outcomes = Outcomes::default();
-    for group in &options.groups {
+    for group in &groups {
         let outcome = if options.dry_run.is_on {
             plan(&mut client, group).await
         } else {
@@ -84,7 +95,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         };
         let outcome = match outcome {
             Ok(outcome) => outcome,
-            Err(error) if options.groups.len() == 1 => return Err(error),
+            Err(error) if groups.len() == 1 => return Err(error),
             // Continue, because the other groups may have other coordinators, and their outcomes
             // must be reported too.
             Err(error) => Outcome::failed(group, &error),
@@ -103,6 +114,23 @@ pub(super) async fn run(options: Options) -> Result<()> {
             if_denied(&errors)
         ),
     }
+}
+
+/// The sorted names of the groups that match any of the expressions. Fails if there are none.
+async fn matching(client: &mut Client, expressions: &[String]) -> Result<Vec<String>> {
+    let patterns = expressions.iter().map(|expression| compile(expression));
+    let patterns = patterns.collect::<Result<Vec<_>>>()?;
+    let mut names = list::names(client).await?;
+    access::note_hidden(client, "groups").await;
+    names.retain(|name| patterns.iter().any(|pattern| pattern.matches(name)));
+    ensure!(
+        !names.is_empty(),
+        "no group matches `{}`: an expression must match the whole name, as `billing.*` does",
+        expressions.join("` or `")
+    );
+    names.sort();
+    names.dedup();
+    Ok(names)
 }
 
 async fn plan(client: &mut Client, group: &str) -> Result<Outcome> {

@@ -145,6 +145,25 @@ pub(super) async fn run(options: Options) -> Result<()> {
     print(&list, options.reporting.format())
 }
 
+/// The names of all groups, without the bookmarks of redrives. Fails if a coordinator does not
+/// answer.
+pub(super) async fn names(client: &mut Client) -> Result<Vec<String>> {
+    let groups = complete(client).await?;
+    Ok(groups.into_iter().map(|it| it.group).collect())
+}
+
+async fn complete(client: &mut Client) -> Result<Vec<Listed>> {
+    let query = async |client: &Client, broker: i32| of_broker(client, broker, &[], &[]).await;
+    let listing = coordinators::list(client, GROUP_TOPIC, query).await?;
+    ensure!(
+        listing.unavailable.is_empty(),
+        "a coordinator does not answer"
+    );
+    let mut groups = listing.entries;
+    groups.retain(|it| !it.is_bookmark());
+    Ok(groups)
+}
+
 /// The names of the share groups, sorted and without the bookmarks of redrives.
 pub(crate) async fn queues(client: &mut Client) -> Result<Listing<String>> {
     let query =
@@ -165,15 +184,8 @@ pub(crate) async fn queues(client: &mut Client) -> Result<Listing<String>> {
 pub(crate) async fn readers_by_topic(
     client: &mut Client,
 ) -> Result<BTreeMap<String, BTreeSet<String>>> {
-    let query = async |client: &Client, broker: i32| of_broker(client, broker, &[], &[]).await;
-    let listing = coordinators::list(client, GROUP_TOPIC, query).await?;
-    ensure!(
-        listing.unavailable.is_empty(),
-        "a coordinator does not answer"
-    );
+    let groups = complete(client).await?;
     let mut readers = BTreeMap::<_, BTreeSet<_>>::new();
-    let mut groups = listing.entries;
-    groups.retain(|it| !it.is_bookmark());
     for one in groups.iter().filter(|it| it.state != "Empty") {
         let Some(group) = inspect(client, &one.group).await? else {
             continue;

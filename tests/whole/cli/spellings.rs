@@ -93,3 +93,19 @@ fn a_flag_that_reads_megabytes_as_mebibytes_says_so() {
         "note: 5MB is read as 5MiB, which is 5242880 bytes\n"
     );
 }
+
+#[test]
+fn groups_are_deleted_by_expression_like_topics() {
+    let lab = with_group();
+    for group in ["g1", "g2", "big1"] {
+        lab.run(
+            &format!("group reset-offsets {group} --topic t --to-earliest --execute"),
+            "",
+        );
+    }
+    lab.run("group delete --regex g.+ --dry-run", "");
+    let line = "group delete --regex g.+ --yes";
+    assert_eq!(lab.run(line, "").matches("deleted").count(), 2);
+    lab.try_run(line, "").assert_said(1, &["no group matches"]);
+    lab.run("group delete g big1 --yes", "");
+}
