@@ -3,7 +3,7 @@
 
 use std::io::{self, Write};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use serde::Serialize;
 
 use super::Outcomes;
@@ -11,7 +11,7 @@ use super::alter::{Edits, alter_configs};
 use crate::Reporting;
 use crate::configs::{self, Entry, Kind};
 use crate::dry_run::DryRun;
-use crate::output::{Report, Table, optional, print};
+use crate::output::{Report, Table, optional, print, printable};
 use crate::value::KeyValue;
 
 #[derive(Debug, clap::Subcommand)]
@@ -24,6 +24,13 @@ pub(crate) enum Command {
         all: bool,
         #[command(flatten)]
         subject: Subject,
+    },
+    /// Print the value of one setting
+    Get {
+        #[command(flatten)]
+        subject: Subject,
+        /// The name of the setting
+        key: String,
     },
     /// Change settings of a topic
     Set {
@@ -62,9 +69,17 @@ struct Settings {
     settings: Vec<Entry>,
 }
 
+#[derive(Debug, Serialize)]
+struct Setting {
+    topic: String,
+    #[serde(flatten)]
+    entry: Entry,
+}
+
 pub(super) async fn run(command: Command) -> Result<()> {
     match command {
         Command::List { all, subject } => list(subject, all).await,
+        Command::Get { subject, key } => get(subject, &key).await,
         Command::Set {
             subject,
             settings,
@@ -86,6 +101,17 @@ async fn list(Subject { topic, reporting }: Subject, all: bool) -> Result<()> {
     print(&Settings { topic, settings }, reporting.format())
 }
 
+async fn get(Subject { topic, reporting }: Subject, key: &str) -> Result<()> {
+    let mut client = reporting.connect.client()?;
+    let settings = configs::entries(&mut client, Kind::Topic, &topic).await?;
+    let Some(entry) = settings.into_iter().find(|it| it.key == key) else {
+        bail!(
+            "topic {topic} has no setting {key}; `ottla topic config list {topic} --all` lists the settings"
+        );
+    };
+    print(&Setting { topic, entry }, reporting.format())
+}
+
 async fn change(
     Subject { topic, reporting }: Subject,
     set: Vec<KeyValue>,
@@ -102,6 +128,13 @@ async fn change(
     let mut outcomes = Outcomes::default();
     alter_configs(&mut reporting.connect.client()?, &edits, &mut outcomes).await?;
     outcomes.finish(reporting.format(), "changed")
+}
+
+impl Report for Setting {
+    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
+        let value = self.entry.value.as_deref().unwrap_or_default();
+        writeln!(out, "{}", printable(value))
+    }
 }
 
 impl Report for Settings {

@@ -109,3 +109,25 @@ fn groups_are_deleted_by_expression_like_topics() {
     lab.try_run(line, "").assert_said(1, &["no group matches"]);
     lab.run("group delete g big1 --yes", "");
 }
+
+/// The hints named unrelated commands, such as `topic delete` for `topic undelete`.
+#[test]
+fn habits_from_other_tools_work_or_get_a_useful_hint() {
+    let lab = Lab::start();
+    for (line, hint) in [
+        ("tail t", "ottla consume"),
+        ("topic undelete t", "ottla topic restore"),
+        ("topic truncate t", "ottla topic trim"),
+        ("consume --topic t", "`ottla consume TOPIC`"),
+        ("find t id=42", "--field 'id=42'"),
+    ] {
+        lab.try_run(line, "").assert_said(2, &[hint]);
+    }
+    lab.run("topic create t", "");
+    assert_eq!(
+        lab.run("topic config get t retention.ms", ""),
+        "604800000\n"
+    );
+    lab.try_run("topic config get t typo", "")
+        .assert_said(1, &["no setting typo"]);
+}

@@ -14,7 +14,7 @@ const READING: &str = "acl check, acl list, backup list, backup status, backup v
     node ready, producer list, profile clear, profile create, profile current, profile delete, profile edit, profile list, profile print, \
     profile set, profile use, quorum status, quota list, reassign plan, reassign status, remote status, schema check, \
     schema diff, schema list, schema show, top, topic deleted, topic describe, topic list, topic offsets, txn describe, \
-    queue describe, queue list, txn list, user list, cluster history, diff, export, topic config list";
+    queue describe, queue list, txn list, user list, cluster history, diff, export, topic config get, topic config list";
 
 /// The commands that can change a cluster and that no step runs, with the reasons.
 const EXEMPT: &[(&str, &str)] = &[
