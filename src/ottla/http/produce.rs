@@ -217,15 +217,10 @@ impl ProduceRoutes {
             client: &ottla_client::Client::relayed(relay.clone(), ANSWER_WITHIN),
             topic: &prepared.topic,
         };
-        let (outcomes, has_met_pause) = delivery.run(prepared.batches).await;
+        let outcomes = delivery.run(prepared.batches).await;
         Ok(match (&admitted.target.body, outcomes.as_slice()) {
             (Body::Plain { .. }, [outcome]) => Answer::plain(&admitted.target.topic, outcome),
-            _ => Answer::rest(
-                &outcomes,
-                prepared.key_schema,
-                prepared.value_schema,
-                has_met_pause,
-            ),
+            _ => Answer::rest(&outcomes, prepared.key_schema, prepared.value_schema),
         })
     }
 

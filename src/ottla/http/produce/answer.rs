@@ -14,8 +14,8 @@ const RETRIABLE: u16 = 50003;
 /// The reasons in one answer. Beyond this, a record that has failed gets only its code.
 const REASONS_BYTES_MAX: usize = 64 << 10;
 
-const CUT: &str = "Only some records were written, because the cluster was made read-only \
-    meanwhile. Sending all of them again writes those twice.";
+const CUT: &str = "Only some records are known to be written, and `offsets` shows which. \
+    Sending all of them again writes those twice.";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Answer {
@@ -43,13 +43,12 @@ impl Answer {
     }
 
     /// The answer of Confluent's REST Proxy. That has the status 200 even if no record was written,
-    /// which this one never has. Nor has a batch that a pause has cut, because many senders read only
-    /// the status, and a planned switch must not lose their records.
+    /// which this one never has. Nor has a batch that a retry could complete, because many senders
+    /// read only the status.
     pub(super) fn rest(
         outcomes: &[Outcome],
         key_schema: Option<i32>,
         value_schema: Option<i32>,
-        has_met_pause: bool,
     ) -> Self {
         let mut room = REASONS_BYTES_MAX;
         let mut members = r#""offsets":["#.to_owned();
@@ -72,7 +71,7 @@ impl Answer {
             Some(refusal) if outcomes.iter().all(Result::is_err) => {
                 Self::failed(refusal, &format!(",{members}"))
             }
-            Some(_) if has_met_pause && refusals().any(|it| it.code == Code::Unavailable) => {
+            Some(_) if unknown.is_some() || refusals().any(|it| is_temporary(it.code)) => {
                 Self::failed(&Code::Unknown.because(CUT), &format!(",{members}"))
             }
             _ => Self::succeeded(&members),
@@ -98,6 +97,10 @@ impl Answer {
     }
 }
 
+const fn is_temporary(code: Code) -> bool {
+    matches!(code, Code::Unavailable | Code::OverQuota)
+}
+
 /// `room` is the number of bytes that are left for reasons.
 fn entry(outcome: &Outcome, room: &mut usize) -> String {
     let refusal = match outcome {
@@ -109,7 +112,7 @@ fn entry(outcome: &Outcome, room: &mut usize) -> String {
         Err(refusal) => refusal,
     };
     let code = match refusal.code {
-        Code::Unavailable | Code::OverQuota => RETRIABLE,
+        code if is_temporary(code) => RETRIABLE,
         Code::Unknown | Code::Denied => refusal.code as u16,
         _ => NOT_RETRIABLE,
     };
@@ -161,12 +164,7 @@ mod tests {
 
     #[test]
     fn a_batch_gets_the_answer_of_the_rest_proxy() {
-        let answer = Answer::rest(
-            &[None, Some(Code::TooLarge)].map(outcome),
-            None,
-            Some(3),
-            false,
-        );
+        let answer = Answer::rest(&[None, Some(Code::TooLarge)].map(outcome), None, Some(3));
         let offsets = json!([
             {"partition": 0, "offset": 41, "error_code": null, "error": null},
             {"partition": null, "offset": null, "error_code": 50002, "error": "a \"reason\""},
@@ -177,17 +175,19 @@ mod tests {
         );
     }
 
+    /// After a leader's death, a batch got the status 200 although records were missing.
     #[test]
-    fn a_batch_that_a_pause_has_cut_gets_no_success() {
-        for (codes, has_met_pause, status) in [
-            ([None, Some(Code::Unavailable)], true, 504),
-            ([None, Some(Code::Unavailable)], false, 200),
-            ([None, Some(Code::TooLarge)], true, 200),
-            ([None, None], true, 200),
-            ([Some(Code::Unavailable); 2], true, 503),
+    fn a_batch_that_a_retry_could_complete_gets_no_success() {
+        for (codes, status) in [
+            ([None, Some(Code::Unavailable)], 504),
+            ([None, Some(Code::OverQuota)], 504),
+            ([None, Some(Code::Unknown)], 504),
+            ([None, Some(Code::TooLarge)], 200),
+            ([None, None], 200),
+            ([Some(Code::Unavailable); 2], 503),
         ] {
-            let answer = Answer::rest(&codes.map(outcome), None, None, has_met_pause);
-            assert_eq!(answer.status, status, "{codes:?} {has_met_pause}");
+            let answer = Answer::rest(&codes.map(outcome), None, None);
+            assert_eq!(answer.status, status, "{codes:?}");
             assert!(body(&answer)["offsets"].is_array());
         }
     }
@@ -198,7 +198,7 @@ mod tests {
     fn a_long_reason_is_not_repeated_for_every_record() {
         let reason = "x".repeat(1000);
         let outcomes = vec![Err(Rc::new(Code::Invalid.because(&*reason))); 10_000];
-        let answer = Answer::rest(&outcomes, None, None, false);
+        let answer = Answer::rest(&outcomes, None, None);
         assert!(answer.body.len() < 1 << 20, "{}", answer.body.len());
         let offsets = &body(&answer)["offsets"];
         assert_eq!(offsets[0]["error"], reason);
@@ -211,7 +211,7 @@ mod tests {
             ([None, None], 200, false, json!([null, null])),
             (
                 [Some(Code::Unknown), None],
-                200,
+                504,
                 false,
                 json!([50401, null]),
             ),
@@ -234,7 +234,7 @@ mod tests {
                 json!([40301, 50002]),
             ),
         ] {
-            let answer = Answer::rest(&codes.map(outcome), None, None, false);
+            let answer = Answer::rest(&codes.map(outcome), None, None);
             assert_eq!(answer.status, status, "{codes:?}");
             assert_eq!(answer.retry_after.is_some(), invites_retry, "{codes:?}");
             let offsets = &body(&answer)["offsets"];

@@ -36,13 +36,12 @@ pub(super) struct Delivery<'a> {
 }
 
 impl Delivery<'_> {
-    /// Returns the outcome of each record, in the order of the request, and whether the request has
-    /// met a pause.
-    pub(super) async fn run(&self, batches: Vec<Batch>) -> (Vec<Outcome>, bool) {
+    /// Returns the outcome of each record, in the order of the request.
+    pub(super) async fn run(&self, batches: Vec<Batch>) -> Vec<Outcome> {
         let mut progress = Progress::new(batches);
         let mut has_met_pause = false;
         if let Err(refusal) = self.await_quota(&progress).await {
-            return (progress.refuse_rest(&refusal.into()), has_met_pause);
+            return progress.refuse_rest(&refusal.into());
         }
         let began = clock::mono();
         let mut last_write = began;
@@ -70,7 +69,7 @@ impl Delivery<'_> {
                 tokio::time::sleep(RETRY_BACKOFF).await;
             }
         }
-        (progress.finish(), has_met_pause)
+        progress.finish()
     }
 
     /// The quotas are checked only before the first write, so that they never leave a request half
