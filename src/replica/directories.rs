@@ -273,6 +273,19 @@ impl Directories {
         }
     }
 
+    /// Gives a working directory to a replica that a move is adding, if a failed one still has the
+    /// log of this broker's earlier replica. That log could not be removed, and no longer counts.
+    pub(crate) fn avoid_failed_directory(&self, replica: &Replica) {
+        if replica.directory().is_none()
+            && replica.assigned_directory() == DIRECTORY_UNASSIGNED
+            && let Some(former) = self.directory_with_log(replica.key(), DIRECTORY_UNASSIGNED)
+            && former.failure().is_some()
+            && let Some(home) = self.choose_directory(replica.key())
+        {
+            replica.set_directory_if_unset(home);
+        }
+    }
+
     /// Whether a recovery has found damage in the replica's log.
     pub(crate) fn has_recovery_found_damage(&self, replica: &Replica) -> bool {
         let home = replica.directory().and_then(|id| self.find_by_id(id));

@@ -377,6 +377,9 @@ impl Replicas {
         let key = replica.key();
         let assigned = directory_of(partition, self.me);
         replica.set_assigned_directory(assigned);
+        if !partition.is_settled(self.me) && !partition.isr.contains(&self.me) {
+            self.directories.avoid_failed_directory(&replica);
+        }
         self.directories.try_assign_directory(&replica);
         if self.lies_in(key).is_some_and(|found| found != assigned) {
             self.directories.queue_directory_report(key);

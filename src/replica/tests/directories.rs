@@ -67,13 +67,23 @@ impl TwoDiskBroker {
         leader: BrokerId,
         directory: DirectoryId,
     ) -> Arc<Replica> {
+        self.apply_move(key, leader, directory, &[])
+    }
+
+    fn apply_move(
+        &self,
+        key: ReplicaKey,
+        leader: BrokerId,
+        directory: DirectoryId,
+        adding: &[BrokerId],
+    ) -> Arc<Replica> {
         let image = PartitionImage {
             replicas: vec![LOCAL_BROKER, OTHER_BROKER],
             directories: vec![directory, DIRECTORY_UNASSIGNED],
             isr: vec![leader],
             elr: Vec::new(),
             last_known_elr: Vec::new(),
-            adding_replicas: Vec::new(),
+            adding_replicas: adding.to_vec(),
             removing_replicas: Vec::new(),
             leader: Some(leader),
             leader_epoch: LeaderEpoch::from(0_u16),
@@ -250,6 +260,20 @@ fn no_log_is_created_if_the_replicas_old_log_may_be_in_a_failed_directory() {
     let new = pair.apply_metadata(partition_key(3), OTHER_BROKER, DIRECTORY_UNASSIGNED);
     pair.send_record(&new);
     assert!(pair.has_log(1, partition_key(3)));
+}
+
+#[test]
+fn a_replica_that_moves_back_avoids_the_failed_directory_with_its_old_log() {
+    let pair = TwoDiskBroker::new();
+    let key = partition_key(0);
+    pair.send_record(&pair.apply_metadata(key, OTHER_BROKER, pair.dir_id(0)));
+    pair.disks[0].fail_next_syncs(1);
+    pair.send_record(&pair.apply_metadata(partition_key(1), OTHER_BROKER, pair.dir_id(0)));
+    assert!(pair.dirs[0].failure().is_some());
+    pair.replicas.delete(&[key], Refusal::NotLeader);
+    pair.run_io();
+    pair.send_record(&pair.apply_move(key, OTHER_BROKER, DIRECTORY_UNASSIGNED, &[LOCAL_BROKER]));
+    assert!(pair.has_log(1, key));
 }
 
 /// Regression: if no directory was usable for a moment, a new replica stayed offline until the
