@@ -170,7 +170,7 @@ fn stuck_moves(situation: &Situation<'_>) -> Vec<Problem> {
             "ends these moves"
         };
         let cure = format!(
-            "start or repair broker {id}, or run `ottla reassign cancel --all`, \
+            "start or repair broker {id}, free its disk if that is full, or run `ottla reassign cancel --all`, \
              which {effect} and cancels your other moves; --dry-run shows the result"
         );
         Problem::new(Code::MoveBlocked, message)

@@ -55,6 +55,12 @@ impl Survey {
         overdue.map(|(key, _)| *key)
     }
 
+    /// Whether a plan may copy much at once, so that it needs the disks as they are now.
+    pub fn needs_fresh_disks(&self, image: &MetadataImage) -> bool {
+        let mut sources = self.overdue().map(|(id, _)| id).chain(image.leaving());
+        sources.any(|id| image.has_any_replica(id))
+    }
+
     /// Whether an automatic move may be due.
     pub fn needs_disks(&self, settings: &Settings, image: &MetadataImage) -> bool {
         let wait = healing::wait(&settings.fixed, image);

@@ -145,7 +145,7 @@ fn cure_of_quorum(
     let inside = listed(voters.iter().filter(is_inside));
     let cure = format!(
         "use `ottla quorum add` and then `ottla quorum remove` until each rack has fewer than half of the voters; \
-         that needs nodes with the controller role in three racks; rack {critical} has the voters {inside}"
+         that needs running nodes with the controller role in three racks; rack {critical} has the voters {inside}"
     );
     if image.supports(Feature::SpreadVotes) {
         format!("{cure}; docs/zones.md says when the leader does this by itself")

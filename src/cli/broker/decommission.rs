@@ -110,8 +110,16 @@ pub(super) async fn run(options: Options) -> Result<()> {
                  `ottla reassign status` shows the moves that continue"
             );
         }
+        let advice = if crate::topic::restorable(&mut client)
+            .await
+            .is_ok_and(|it| it.is_empty())
+        {
+            "its data is no longer needed"
+        } else {
+            "deleted topics have not moved, so keep its data if you may restore one that `ottla topic deleted` lists"
+        };
         say(&format!(
-            "broker {id} has left the cluster, and its node exits: its data is no longer needed"
+            "broker {id} has left the cluster, and its node exits: {advice}"
         ));
     } else if is_throttled && !ends_by_itself {
         say(&format!(

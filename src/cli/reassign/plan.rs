@@ -20,6 +20,8 @@ use crate::{Reporting, say};
 /// The rate in bytes per second that the time estimate assumes without a throttle. It is about the
 /// throughput of a gigabit link.
 const ASSUMED_RATE: u64 = 100 << 20;
+/// A plan that leaves a broker less free space than this gets a warning.
+const SCARCE_BYTES: u64 = 1 << 30;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -251,6 +253,17 @@ impl Plan {
                 bytes,
             });
         }
+        let mut warnings = weakening::of_moves(layout, targets);
+        for (id, copied) in fetched.iter().filter(|(_, copied)| **copied > 0) {
+            let left = layout
+                .space(*id)
+                .free_bytes()
+                .and_then(|free| free.checked_sub(*copied));
+            if let Some(left) = left.filter(|it| *it < SCARCE_BYTES) {
+                let left = bytes(left);
+                warnings.push(format!("after this change, broker {id} has only {left} free, and a full disk stops all of its replicas"));
+            }
+        }
         let busiest = sent
             .into_values()
             .chain(fetched.into_values())
@@ -276,7 +289,7 @@ impl Plan {
                 .map(|(id, share)| Share { id, ..share })
                 .collect(),
             problems: problems.collect(),
-            warnings: weakening::of_moves(layout, targets),
+            warnings,
         }
     }
 

@@ -61,7 +61,8 @@ pub enum KeptTopicError {
     Internal(String),
     /// No broker that had all records of this partition is still registered.
     #[error(
-        "the topic cannot be restored, because every broker that held all records of partition {0} has left the cluster"
+        "the topic cannot be restored, because every broker that held all records of partition {0} has left the cluster; \
+         if one still has its data, recommission and start it"
     )]
     NoReplica(i32),
     /// The topic has too many partitions to be restored in one operation.

@@ -395,7 +395,7 @@ impl CommandEffects {
             }
             ChangeCause::DiskSpace => "a disk is full, or has room again",
             ChangeCause::Preferred => {
-                "automatic balancing, such as the election of preferred leaders"
+                "automatic balancing, such as the election of preferred leaders, or an automatic move"
             }
             ChangeCause::Recovery => {
                 "no in-sync replica was left, so the controller elected the one with the most complete log"

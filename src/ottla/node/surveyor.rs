@@ -19,6 +19,7 @@ use crate::metadata::{ImageVersion, MetadataImage, Publisher};
 use crate::net::peers::Peers;
 
 const MEASUREMENT_INTERVAL: Duration = Duration::from_secs(30);
+const FRESH_FOR: Duration = Duration::from_secs(3);
 /// The longest time between two rounds. A change of the metadata starts the next one earlier.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a round waits for further changes of the metadata.
@@ -84,24 +85,17 @@ impl Surveyor {
             memory.planned = None;
             return self.controller.set_survey(Arc::new(survey));
         }
-        let is_old = |at: &Instant| at.elapsed() >= MEASUREMENT_INTERVAL;
-        if memory
-            .measured
-            .as_ref()
-            .is_none_or(|(at, disks)| is_old(at) || disks.is_outdated(&image))
-        {
-            let listener = &self.settings.inter_broker_listener;
-            let disks = measure::disks(&image, listener, &*self.peers).await;
-            memory.measured = disks.map(|it| (Instant::now(), Arc::new(it)));
-        }
-        survey.disks = memory.measured.as_ref().map(|(_, disks)| disks.clone());
         let voters = self.raft.metrics().voters.into_keys();
         survey.voters.extend(voters.filter_map(broker_id));
-        let survey = Arc::new(survey);
-        self.controller.set_survey(survey.clone());
+        survey.disks = self.disks(memory, &image, MEASUREMENT_INTERVAL).await;
         let planned = memory.planned.as_ref();
         let is_planned =
             planned.is_some_and(|(version, it)| *version == image.version() && it.is_like(&survey));
+        if !is_planned && survey.needs_fresh_disks(&image) {
+            survey.disks = self.disks(memory, &image, FRESH_FOR).await;
+        }
+        let survey = Arc::new(survey);
+        self.controller.set_survey(survey.clone());
         if !is_planned {
             let began = Instant::now();
             let outcome = self
@@ -114,6 +108,22 @@ impl Surveyor {
             }
         }
         memory.planned = Some((image.version(), survey));
+    }
+
+    /// Measures the disks, unless the last measurement is valid and younger than `age_max`.
+    async fn disks(
+        &self,
+        memory: &mut Memory,
+        image: &Arc<MetadataImage>,
+        age_max: Duration,
+    ) -> Option<Arc<Disks>> {
+        let measured = memory.measured.as_ref();
+        if measured.is_none_or(|(at, disks)| at.elapsed() >= age_max || disks.is_outdated(image)) {
+            let listener = &self.settings.inter_broker_listener;
+            let disks = measure::disks(image, listener, &*self.peers).await;
+            memory.measured = disks.map(|it| (Instant::now(), Arc::new(it)));
+        }
+        memory.measured.as_ref().map(|(_, disks)| disks.clone())
     }
 
     /// A scan of all partitions runs on another thread, so that it cannot delay the heartbeats.
