@@ -103,7 +103,7 @@ pub(super) async fn run(
         source,
         link,
         was_connected: false,
-        size: FetchSize::new(rate),
+        size: FetchSize::new(rate).within(ottla_platform::memory::usable_bytes()),
         behind: BTreeSet::new(),
         session: Session::default(),
         names: Names::default(),

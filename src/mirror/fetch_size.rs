@@ -12,6 +12,8 @@ const PARTITION_BYTES_MIN: i32 = 4 << 20;
 const BYTES_MIN: i32 = 8 << 20;
 /// The default of a source's `fetch.max.bytes`.
 const BYTES_MAX: i32 = 55 << 20;
+/// A node can hold two responses from each broker of the source.
+const MEMORY_PER_BYTE: u64 = 32;
 /// A fetch should last this many round trips.
 const TRIPS_PER_FETCH: u32 = 8;
 /// A fetch is limited to the bytes that arrive in this time. That also bounds the total memory of
@@ -38,6 +40,13 @@ impl FetchSize {
             partition_max: BYTES_MAX,
             round_trip: None,
         }
+    }
+
+    /// Limits the responses by the node's `usable` memory.
+    pub(super) fn within(mut self, usable: u64) -> Self {
+        let share = i32::try_from(usable / MEMORY_PER_BYTE).unwrap_or(i32::MAX);
+        self.bytes_max = self.bytes_max.min(share.max(BYTES_MIN));
+        self
     }
 
     pub(super) fn response(&self) -> i32 {

@@ -6,6 +6,7 @@
 mod copy;
 mod following;
 mod judge;
+mod listing;
 mod pending;
 mod position;
 mod requests;
@@ -15,19 +16,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use ottla_client::mirror::SyncStatus;
-use ottla_client::{Client, ClientError, Topics};
+use ottla_client::{Client, ClientError};
 use ottla_metadata::MetadataImage;
 use ottla_platform::collect::CollectTree as _;
-use ottla_wire::messages::list_groups::ListGroupsRequest;
 
 use super::local::{Local, topics_of};
 use super::source::explained;
 use super::sync::Syncer;
+use listing::{Listing, SLICE};
 use position::{Group, Kind};
 
 pub(super) use following::{Memory, follow};
 pub(super) use position::Bounds;
 pub(super) use switching::{renew, rewind, unconfirmed_warning};
+
+const LOCAL_FAILURE: &str = "cannot list this cluster's groups";
 
 /// Why offsets are copied.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,7 +64,7 @@ pub(super) async fn removals(sync: &mut Syncer<'_>) -> Result<Vec<String>> {
     // Read the local groups first, so that an offset that a running mirror has just copied cannot
     // appear to be ahead of the source's.
     let here = Groups::read_local(&mut sync.local.client(), &|_| true).await?;
-    let there = Groups::read(&mut sync.source.client, &|_| true, false).await;
+    let there = Groups::read(&mut sync.source.client, &|_| true, false, None).await;
     let there = there.map_err(explained)?;
     let mut lines = Vec::new();
     for (name, group) in &here.0 {
@@ -73,41 +76,28 @@ pub(super) async fn removals(sync: &mut Syncer<'_>) -> Result<Vec<String>> {
 }
 
 impl Groups {
-    /// Asks every broker for the groups that it coordinates.
+    /// Reads a cluster's groups. Those that have not changed share their memory with `earlier`.
     pub(super) async fn read(
         client: &mut Client,
         is_wanted: &dyn Fn(&str) -> bool,
         require_stable: bool,
+        earlier: Option<&Self>,
     ) -> Result<Self, ClientError> {
+        let listing = Listing::read(client, is_wanted).await?;
+        let names: Vec<_> = listing.names().collect();
         let mut groups = BTreeMap::new();
-        for id in client.metadata(Topics::NONE).await?.brokers.into_keys() {
-            let link = client.broker(id)?;
-            let answer = link.call(&ListGroupsRequest::default()).await?;
-            let mut response = answer.decode()?;
-            answer.check(response.error_code)?;
-            response.groups.retain(|it| is_wanted(&it.group_id));
-            let names: Vec<_> = response
-                .groups
-                .iter()
-                .map(|it| it.group_id.to_string())
-                .collect();
-            let mut committed = link.committed_with(&names, require_stable).await?;
-            for (name, listed) in names.into_iter().zip(&response.groups) {
-                let kind = match &*listed.protocol_type {
-                    "share" => Kind::Queue,
-                    _ => Kind::Consumer,
-                };
-                let group = Group {
-                    kind,
-                    is_classic: listed.group_type.is_empty()
-                        || listed.group_type.eq_ignore_ascii_case("classic"),
-                    has_members: !matches!(&*listed.group_state, "" | "Empty" | "Dead"),
-                    has_had_members: kind == Kind::Consumer && !listed.protocol_type.is_empty(),
-                    offsets: match kind {
-                        Kind::Consumer => committed.remove(&name).map(requests::of_consumers),
-                        Kind::Queue => requests::of_queue(&link, &name).await?,
-                    },
-                };
+        let mut keys = BTreeSet::new();
+        for names in names.chunks(SLICE) {
+            let slice = listing
+                .slice(client, names.iter().copied(), require_stable)
+                .await?;
+            for (name, mut group) in slice.0 {
+                let known = earlier.and_then(|it| it.0.get(&name));
+                if let Some(known) = known.filter(|it| it.offsets == group.offsets) {
+                    group.offsets.clone_from(&known.offsets);
+                } else if let Some(offsets) = &mut group.offsets {
+                    offsets.share_keys(&mut keys);
+                }
                 groups.insert(name, group);
             }
         }
@@ -118,9 +108,9 @@ impl Groups {
         client: &mut Client,
         is_wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Self> {
-        Self::read(client, is_wanted, false)
+        Self::read(client, is_wanted, false, None)
             .await
-            .context("cannot list this cluster's groups")
+            .context(LOCAL_FAILURE)
     }
 
     pub(super) fn is_empty(&self) -> bool {

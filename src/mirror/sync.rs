@@ -580,9 +580,14 @@ impl<'a> Syncer<'a> {
             return Ok(None);
         }
         let is_wanted = |name: &str| self.selection.has_group(name);
-        let groups = Groups::read(&mut self.source.client, &is_wanted, require_stable)
-            .await
-            .map_err(explained)?;
+        let groups = Groups::read(
+            &mut self.source.client,
+            &is_wanted,
+            require_stable,
+            self.memory.latest(),
+        )
+        .await
+        .map_err(explained)?;
         if !self.source.lists_all_groups().await? {
             ensure!(
                 !groups.is_empty(),

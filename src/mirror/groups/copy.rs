@@ -13,6 +13,7 @@ use ottla_wire::error_code::ErrorCode;
 use tokio::time::Instant;
 
 use super::judge::{self, Changes, Mode, Obstacle, Pair, Repeats, Rules};
+use super::listing::LocalGroups;
 use super::position::{Bounds, Group, Kind, Later};
 use super::requests::{self, Outcome, Refusal};
 use super::{Groups, Occasion, is_exact};
@@ -69,8 +70,8 @@ impl Groups {
             stores_progress: image.supports(Feature::Standby),
         };
         let is_standby = mode == Mode::Standby;
-        let here =
-            Self::read_local(&mut client, &|name| is_standby || self.0.contains_key(name)).await?;
+        let mut here =
+            LocalGroups::list(&mut client, &|name| is_standby || self.0.contains_key(name)).await?;
         let mut leftovers = Leftovers::default();
         for (name, there) in &self.0 {
             let is_due = there.is_about(bounds) || (is_standby && there.offsets.is_some());
@@ -86,7 +87,7 @@ impl Groups {
             }
             let pair = Pair {
                 there,
-                here: here.0.get(name),
+                here: here.get(&mut client, name).await?,
                 earlier: sync.memory.source.get(name),
             };
             let changes = match judge::judge(pair, &rules) {
@@ -98,7 +99,8 @@ impl Groups {
                 Err(Obstacle::OtherKind(kind)) => {
                     sync.status.problems.push(format!(
                         "the source's {} {name} is not copied, because this cluster has a {kind} of its own \
-                         with that name: stop its members and run `ottla group delete {name}` here",
+                         with that name: if `ottla group describe {name}` here shows no progress that you need, \
+                         stop its members and run `ottla group delete {name}` here",
                         there.kind
                     ));
                     continue;
@@ -118,7 +120,10 @@ impl Groups {
             }
         }
         if is_standby {
-            let unlisted = here.0.keys().filter(|name| !self.0.contains_key(*name));
+            let unlisted = here
+                .listing
+                .names()
+                .filter(|name| !self.0.contains_key(*name));
             for name in unlisted {
                 let outcome = delete_if_gone(sync, &mut client, name, occasion).await?;
                 leftovers.add(name, &Changes::default(), outcome);

@@ -15,6 +15,7 @@ use ottla_storage::Offset;
 use ottla_telemetry::listing::listed;
 use tokio::time::{Instant, sleep};
 
+use super::listing::LocalGroups;
 use super::pending::{self, Choice, Cover, Goals, Log, Logs, Present, Waiting};
 use super::position::Group;
 use super::{Groups, Occasion, is_exact};
@@ -61,6 +62,12 @@ pub(crate) struct Memory {
 }
 
 impl Memory {
+    /// The newest groups of the source that are still in memory.
+    pub(crate) fn latest(&self) -> Option<&Groups> {
+        let pending = self.pending.as_ref().map(|it| &it.reading);
+        pending.or(self.stored.as_ref()).map(|it| &it.groups)
+    }
+
     /// Whether the copy had all records that the stored offsets depend on. `None` until this sync
     /// task has stored offsets.
     pub(crate) const fn is_confirmed(&self) -> Option<bool> {
@@ -263,10 +270,12 @@ fn choose_reading(
 async fn present(sync: &Syncer<'_>, latest: &Reading, logs: &Logs) -> Result<Present> {
     // Read the local groups only if the latest offsets would otherwise have to wait.
     if latest.cover(logs) == Cover::Behind {
-        let here = Groups::read_local(&mut sync.local.client(), &|_| true).await?;
-        let mut groups = latest.groups.0.iter();
-        if groups.any(|(name, there)| pending::awaits_first_offset(there, here.0.get(name), logs)) {
-            return Ok(Present::Lacking);
+        let mut client = sync.local.client();
+        let mut here = LocalGroups::list(&mut client, &|_| true).await?;
+        for (name, there) in &latest.groups.0 {
+            if pending::awaits_first_offset(there, here.get(&mut client, name).await?, logs) {
+                return Ok(Present::Lacking);
+            }
         }
     }
     Ok(match sync.memory.is_confirmed {

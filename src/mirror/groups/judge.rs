@@ -82,7 +82,7 @@ pub(super) fn judge(mut pair: Pair<'_>, rules: &Rules<'_>) -> Result<Changes, Ob
         }
         changes.replaces = true;
     }
-    for (key, found) in source {
+    for (key, found) in source.iter() {
         let Some(log) = rules.bounds.get(key) else {
             continue;
         };

@@ -215,7 +215,7 @@ mod tests {
             has_had_members: false,
             offsets: topic.map(|topic| {
                 let key = TopicPartition::new(topic, PartitionIndex::ZERO);
-                [(key, Ok(Some(position.clone())))].into()
+                super::super::position::Positions::new(vec![(key, Ok(Some(position.clone())))])
             }),
         };
         let there = group(Some("t"), true);

@@ -1,8 +1,9 @@
 //! The state of one group in one cluster, as a mirror sees it. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use ottla_coordinator::share::{Fate, Progress};
 use ottla_storage::Offset;
@@ -13,9 +14,48 @@ use crate::partition::TopicPartition;
 /// The local log start and high watermark of each partition whose offsets are copied.
 pub(crate) type Bounds = BTreeMap<TopicPartition, RangeInclusive<Offset>>;
 
-/// For each partition: a position, `None` if nothing is committed, or the error that kept the
-/// coordinator from returning it.
-pub(super) type Positions = BTreeMap<TopicPartition, Result<Option<Position>, ErrorCode>>;
+/// A position, `None` if nothing is committed, or the error that kept the coordinator from
+/// returning it.
+type Found = Result<Option<Position>, ErrorCode>;
+
+/// A group's answers, sorted by partition. Clones share their memory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Positions(Arc<[(Arc<TopicPartition>, Found)]>);
+
+impl Positions {
+    pub(super) fn new(mut all: Vec<(TopicPartition, Found)>) -> Self {
+        all.sort_by(|(one, _), (other, _)| one.cmp(other));
+        Self(
+            all.into_iter()
+                .map(|(key, found)| (Arc::new(key), found))
+                .collect(),
+        )
+    }
+
+    /// Shares the partitions' names with the other groups that use `keys`.
+    pub(super) fn share_keys(&mut self, keys: &mut BTreeSet<Arc<TopicPartition>>) {
+        for (key, _) in Arc::make_mut(&mut self.0) {
+            if let Some(known) = keys.get(key) {
+                *key = known.clone();
+            } else {
+                keys.insert(key.clone());
+            }
+        }
+    }
+
+    pub(super) fn get(&self, key: &TopicPartition) -> Option<&Found> {
+        let index = self.0.binary_search_by(|(it, _)| (**it).cmp(key)).ok()?;
+        self.0.get(index).map(|(_, found)| found)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &Found)> {
+        self.0.iter().map(|(key, found)| (&**key, found))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
 
 /// Positions to store, sorted by partition.
 pub(super) type Commits = Vec<(TopicPartition, Position)>;
@@ -130,7 +170,10 @@ pub(super) struct Group {
 impl Group {
     /// The partitions that the coordinator has named, with or without a position.
     pub(super) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> {
-        self.offsets.iter().flatten().map(|(key, _)| key)
+        self.offsets
+            .iter()
+            .flat_map(Positions::iter)
+            .map(|(key, _)| key)
     }
 
     pub(super) fn positions(&self) -> impl Iterator<Item = (&TopicPartition, &Position)> {

@@ -67,7 +67,7 @@ pub(super) fn of_consumers(committed: CommittedOffsets) -> Positions {
         });
         Some((TopicPartition::from_wire(&topic, index)?, position))
     });
-    positions.collect_tree()
+    Positions::new(positions.collect())
 }
 
 /// Reads a queue's positions. Returns `None` if the coordinator refuses the request.
@@ -102,7 +102,7 @@ pub(super) async fn read_positions(
         Err(ClientError::Refused {
             code: ErrorCode::GroupIdNotFound,
             ..
-        }) => Ok(Some(Positions::new())),
+        }) => Ok(Some(Positions::default())),
         Err(
             ClientError::NoCommonVersion { .. }
             | ClientError::Refused {
@@ -130,7 +130,7 @@ fn described(mut response: DescribeShareGroupOffsetsResponse<'_>) -> Option<Posi
     let group = response.groups.pop();
     let group =
         group.filter(|it| matches!(it.error_code, ErrorCode::None | ErrorCode::GroupIdNotFound))?;
-    let mut positions = Positions::new();
+    let mut positions = Vec::new();
     for topic in group.topics {
         for it in topic.partitions {
             let found = if it.error_code.is_error() {
@@ -138,13 +138,13 @@ fn described(mut response: DescribeShareGroupOffsetsResponse<'_>) -> Option<Posi
             } else {
                 Ok(queue_position(&it))
             };
-            positions.insert(
+            positions.push((
                 TopicPartition::from_wire(&topic.topic_name, it.partition_index)?,
                 found,
-            );
+            ));
         }
     }
-    Some(positions)
+    Some(Positions::new(positions))
 }
 
 fn queue_position(partition: &DescribeShareGroupOffsetsResponsePartition<'_>) -> Option<Position> {

@@ -64,7 +64,7 @@ fn group(kind: Kind, key: TopicPartition, found: Result<Option<Position>, ErrorC
         is_classic: false,
         has_members: false,
         has_had_members: false,
-        offsets: Some([(key, found)].into()),
+        offsets: Some(Positions::new(vec![(key, found)])),
     }
 }
 
