@@ -54,7 +54,15 @@ pub(super) async fn measure(broker: &Broker) {
         let shares = shares(broker);
         let current = shares.iter().map(|it| it.bytes).sum();
         let after_failover = shares.iter().map(Share::bytes_after_failover).sum();
-        let needed = heap::resident_bytes().map(|it| forecast.needed(it, current, after_failover));
+        let needed = heap::resident_bytes().map(|it| {
+            let needed = forecast.needed(it, current, after_failover);
+            // A forecast stops large holders, but no small client while half the memory is free.
+            if it < usable / 2 {
+                needed.min(usable / 2)
+            } else {
+                needed
+            }
+        });
         holdings.set_node_memory(usable, needed);
     }
 }

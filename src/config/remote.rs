@@ -181,11 +181,25 @@ impl RemoteConfig {
     }
 }
 
+/// Each transfer holds 8 MiB. By default, those of one direction take a sixteenth of the memory at
+/// most.
+static TRANSFERS_MAX: std::sync::LazyLock<usize> = std::sync::LazyLock::new(|| {
+    let count = ottla_platform::memory::usable_bytes() / (128 << 20);
+    usize::try_from(count).unwrap_or(usize::MAX).max(1)
+});
+
 impl LiveRemoteConfig {
     /// Earlier releases stored these keys without checking their ranges, so a 0 may be in the
     /// metadata.
     pub(super) fn resolve(typed: &Typed<'_>) -> Self {
-        let count = |key| typed.number::<usize>(key).unwrap_or(1).max(1);
+        let count = |key| {
+            let count = typed.number::<usize>(key).unwrap_or(1).max(1);
+            if typed.is_given(key) {
+                count
+            } else {
+                count.min(*TRANSFERS_MAX)
+            }
+        };
         let limit = |key| rate(typed, key).filter(|rate| *rate > 0);
         Self {
             uploads: count(remote_keys::REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE),

@@ -43,7 +43,8 @@ keys! {
         .doc("How long a lookup by time waits for the object store, unless the request has its own timeout.");
     pub(crate) REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE = key("remote.log.manager.copier.thread.pool.size", Kind::Int)
         .default("10").valid(Valid::AtLeast(1)).dynamic()
-        .doc("How many uploads to the object store a broker runs at once. Each holds up to 8 MiB in memory.");
+        .doc("How many uploads to the object store a broker runs at once. Each holds up to 8 MiB in memory. \
+              Unless you set this, a broker runs at most one for each 128 MiB of its memory.");
     pub(crate) REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND = key("remote.log.manager.copy.max.bytes.per.second", Kind::Long)
         .default("9223372036854775807").valid(Valid::AtLeast(1)).dynamic()
         .doc("The maximum bytes per second that a broker uploads to the object store, including backups.");
@@ -55,7 +56,8 @@ keys! {
         .doc("How often the leader of a tiered partition uploads its segments and applies retention. For tiered topics, it replaces \
               log.retention.check.interval.ms.");
     pub(crate) REMOTE_LOG_READER_THREADS = key("remote.log.reader.threads", Kind::Int).default("10").valid(Valid::AtLeast(1)).dynamic()
-        .doc("How many downloads from the object store a broker runs at once. Each holds up to 8 MiB in memory.");
+        .doc("How many downloads from the object store a broker runs at once. Each holds up to 8 MiB in memory. \
+              Unless you set this, a broker runs at most one for each 128 MiB of its memory.");
     pub(crate) REMOTE_LOG_STORAGE_SYSTEM_ENABLE = key("remote.log.storage.system.enable", Kind::Boolean).default("false")
         .doc("Whether topics can be tiered. You need not set it, because it follows from remote.storage.url.");
     pub(crate) REMOTE_STORAGE_ACCESS_KEY = key("remote.storage.access.key", Kind::Password)

@@ -140,7 +140,10 @@ impl Holdings {
     /// what the whole node needs now, of the `usable` bytes. With `None`, the limit holds as it is.
     pub fn set_node_memory(&self, usable: u64, needed: Option<u64>) {
         let used = self.used(Pool::Memory);
-        *self.headroom.lock() = needed.map(|needed| rule::Headroom::new(usable, needed, used));
+        let loaded = self.loaded.in_pool(Pool::Memory);
+        let mut headroom = self.headroom.lock();
+        *headroom =
+            needed.map(|needed| rule::Headroom::new(usable, needed, used, loaded, *headroom));
     }
 
     fn headroom(&self, pool: Pool) -> Option<rule::Headroom> {

@@ -241,10 +241,10 @@ pub(super) fn data_core_count(network: &NetworkConfig) -> usize {
 }
 
 /// Returns the default memory budget for requests in flight: an eighth of the `usable` memory, but
-/// at most 1 GiB. On a small machine, the budget is raised towards 64 MiB, so that large requests
+/// at most 1 GiB. On a small machine, the budget is raised towards 32 MiB, so that large requests
 /// need not wait for each other. It never exceeds a quarter of `usable`.
 fn default_in_flight_bytes(usable: u64) -> u64 {
-    let least = (usable / 4).min(64 << 20);
+    let least = (usable / 4).min(32 << 20);
     (usable / MEMORY_TO_IN_FLIGHT_BYTES_RATIO).clamp(least, 1 << 30)
 }
 
@@ -256,7 +256,7 @@ mod tests {
     fn the_default_in_flight_budget_scales_with_the_usable_memory() {
         for (usable, expected) in [
             (64 << 20, 16 << 20),
-            (256 << 20, 64 << 20),
+            (256 << 20, 32 << 20),
             (4 << 30, 512 << 20),
             (64 << 30, 1 << 30),
         ] {

@@ -64,8 +64,8 @@ pub(super) fn cure(kind: Kind) -> &'static str {
              transactional.id.expiration.ms"
         }
         Kind::Groups => {
-            "give the application a fixed group.id, and remove the unused groups with `ottla group delete`; they expire after \
-             offsets.retention.minutes"
+            "give the application a fixed group.id; unused groups expire after offsets.retention.minutes, and if `ottla group list` \
+             shows some that no application will resume, `ottla group delete` removes them with their offsets"
         }
         Kind::Members | Kind::Sessions => "make the application close its consumers, or restart it",
         Kind::MetricSeries => {

@@ -6,11 +6,13 @@ const HELD_PER_FREE: u64 = 8;
 /// A failover can load more than a pool holds. This part of what the known clients leave always
 /// counts as free, so small clients go on.
 const ALWAYS_FREE_DIVISOR: u64 = 64;
-/// The default limit refuses nothing until the node needs this much of its memory.
-const SCARCE_PERCENT: u64 = 65;
-/// Small clients are admitted up to here. The rest is for requests, and for the extra memory that a
-/// restart or a failover takes briefly.
-const FULL_PERCENT: u64 = 80;
+/// The default limit refuses nothing until the node needs this much of its memory. Requests,
+/// backups and a mirror can take half of a small node's memory, and must still fit after a leak.
+const SCARCE_PERCENT: u64 = 40;
+/// Small clients are admitted up to here.
+const FULL_PERCENT: u64 = 60;
+/// A restart or a failover can load more than that. Up to here, it leaves small clients some room.
+const LOADED_PERCENT_MAX: u64 = 80;
 /// While memory is scarce, a client may hold this part of what is left. A leak starts anew after
 /// each restart, so it must not get most.
 const SCARCE_DIVISOR: u64 = 8;
@@ -135,12 +137,28 @@ pub(super) struct Headroom {
 }
 
 impl Headroom {
-    /// The node needs `needed` of its `usable` bytes while the pool holds `used`.
-    pub(super) fn new(usable: u64, needed: u64, used: u64) -> Self {
-        let pool_at = |percent: u64| (used + usable / 100 * percent).saturating_sub(needed);
+    /// The node needs `needed` of its `usable` bytes while the pool holds `used`, of which `loaded`
+    /// belongs to the unknown client.
+    ///
+    /// A measurement cannot tell a passing peak from a lasting need. Small clients therefore keep
+    /// the reserve that an `earlier` one has found for them, as far as it fits into the memory.
+    pub(super) fn new(
+        usable: u64,
+        needed: u64,
+        used: u64,
+        loaded: u64,
+        earlier: Option<Self>,
+    ) -> Self {
+        let part = |percent: u64| usable / 100 * percent;
+        let pool_at = |percent| (used + part(percent)).saturating_sub(needed);
+        let reserve = part(FULL_PERCENT - SCARCE_PERCENT);
+        let kept = earlier
+            .map_or(0, |it| it.full_at.min(used + reserve))
+            .min(pool_at(100));
+        let beside_loaded = pool_at(LOADED_PERCENT_MAX).min(loaded + reserve / 4);
         Self {
             scarce_at: pool_at(SCARCE_PERCENT),
-            full_at: pool_at(FULL_PERCENT),
+            full_at: pool_at(FULL_PERCENT).max(kept).max(beside_loaded),
         }
     }
 }

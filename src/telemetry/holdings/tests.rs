@@ -45,28 +45,47 @@ fn a_client_may_hold_eight_times_what_is_free() {
     }
 }
 
-/// Short jobs, Flink's transactional ids, or a leak behind the same address locked clients out
-/// while most of the memory was free.
+/// Each row has the measurements of a node of 1000: what it needs, and what the clients' state takes
+/// of that. The part of that state which was loaded follows, and what the asking client holds.
 #[test]
-fn the_default_limit_refuses_only_when_the_nodes_memory_is_scarce() {
-    for (case, needed, used, held, expected) in [
-        ("many small clients", 400, 300, 0, true),
-        ("one large client", 640, 500, 500, true),
-        ("the same when memory is scarce", 650, 500, 500, false),
-        ("a small client beside it", 650, 500, 10, true),
-        ("the leak after a restart", 670, 520, 20, false),
-        ("anybody when memory is full", 800, 500, 0, false),
-        ("something else has filled it", 950, 220, 220, true),
-        ("a leak leaves a ninth even then", 950, 223, 223, false),
-        ("a small client uses that", 950, 223, 10, true),
-    ] {
-        let facts = Facts {
+fn the_default_limit_stops_leaks_and_admits_crowds_through_peaks() {
+    #[rustfmt::skip]
+    let table = [
+        ("a crowd of short jobs",                     &[(400, 300)][..],                       0,   0,   true),
+        ("a crowd, with half of the memory free",     &[(500, 450)],                           0,   10,  true),
+        ("a crowd during a peak",                     &[(500, 450), (900, 450)],               0,   10,  true),
+        ("a leak that looks like a crowd",            &[(400, 350), (600, 550)],               0,   0,   false),
+        ("the same during an endless peak",           &[(400, 350), (700, 450), (800, 550)],   0,   0,   false),
+        ("the same at the end of the memory",         &[(400, 350), (900, 350), (1000, 450)],  0,   0,   false),
+        ("the same after a restart",                  &[(600, 550), (650, 600)],               550, 0,   false),
+        ("the same after many restarts",              &[(800, 750)],                           750, 0,   false),
+        ("one large application",                     &[(390, 340)],                           0,   340, true),
+        ("one whose state is overestimated",          &[(300, 600)],                           0,   600, true),
+        ("a leak",                                    &[(400, 350)],                           0,   350, false),
+        ("the leak after a restart",                  &[(430, 380)],                           350, 30,  false),
+        ("a small client beside a leak",              &[(400, 350)],                           0,   20,  true),
+        ("the same during a backup",                  &[(400, 350), (950, 350)],               0,   5,   true),
+        ("the same while freed memory is retained",   &[(400, 350), (950, 350), (850, 360)],   0,   3,   true),
+        ("the same beside an overestimated leak",     &[(400, 700), (950, 700)],               0,   5,   true),
+        ("the same after a restart into a peak",      &[(700, 350)],                           350, 5,   true),
+        ("the same beside a leak that 0.1.5 allowed", &[(650, 600)],                           600, 5,   true),
+        ("a crowd after a leak has expired",          &[(400, 700), (100, 50), (600, 550)],    0,   0,   false),
+        ("an application on a node that others fill", &[(950, 220)],                           0,   220, true),
+        ("a leak on that node",                       &[(950, 223)],                           0,   223, false),
+        ("a small client beside that leak",           &[(950, 223)],                           0,   10,  true),
+    ];
+    for (case, measurements, loaded, held, expected) in table {
+        let mut facts = Facts {
             limit: 250,
-            used,
-            loaded: used - held,
+            used: 0,
+            loaded,
             held,
-            headroom: Some(Headroom::new(1000, needed, used)),
+            headroom: None,
         };
+        for &(needed, used) in measurements {
+            facts.used = used;
+            facts.headroom = Some(Headroom::new(1000, needed, used, loaded, facts.headroom));
+        }
         assert_eq!(facts.admits(1), expected, "{case}");
     }
 }
@@ -77,7 +96,7 @@ fn state_that_was_created_since_the_last_measurement_counts() {
     ledger.set_limit(Pool::Memory, 250 << 10);
     ledger.set_node_memory(1000 << 10, Some(50 << 10));
     let (leaked, refusal) = fill(&ledger.holder(ANONYMOUS, "leak", THERE));
-    assert_eq!(leaked.len(), 600);
+    assert_eq!(leaked.len(), 350);
     assert!(refusal.to_string().contains("running out of memory"));
     assert!(
         ledger.problems()[0]
