@@ -74,11 +74,13 @@ fn run_node(config: NodeConfig, disks: &Disks) -> Result<()> {
                 node.stop();
                 return Ok(());
             }
-            Ending::AddressChanged => {
+            ending @ (Ending::AddressChanged | Ending::Stray) => {
                 let Some(restarted) = finish_start(node.restart(disks))? else {
                     return Ok(());
                 };
-                tracing::info!(target: "ottla::cli::node", "restarted with the new address");
+                if ending == Ending::AddressChanged {
+                    tracing::info!(target: "ottla::cli::node", "restarted with the new address");
+                }
                 node = restarted;
             }
             // Decision 0021: nothing more is answered, flushed or marked clean by a process that

@@ -62,6 +62,7 @@ mod old_brokers;
 mod old_secrets;
 mod probe;
 pub(crate) mod quorum;
+mod stray;
 mod surveyor;
 pub(crate) mod systemd;
 mod trimming;
@@ -213,6 +214,8 @@ pub enum Ending {
     /// The host name of a listener has moved to another address of this machine. The node must
     /// start again to listen there.
     AddressChanged,
+    /// The node has created a cluster of its own by mistake, and must stop serving clients.
+    Stray,
 }
 
 impl Ending {
@@ -224,6 +227,7 @@ impl Ending {
             }
             Self::Fatal(reason) => reason,
             Self::AddressChanged => "the address of one of this node's listeners has changed",
+            Self::Stray => "the other nodes in this node's settings belong to another cluster",
         }
     }
 }
@@ -334,7 +338,7 @@ impl Node {
         Self::start_with_retry(config, disks, stop_channel, endings)
     }
 
-    /// Stops the node and starts it again, after [`Ending::AddressChanged`].
+    /// Stops the node and starts it again, after [`Ending::AddressChanged`] or [`Ending::Stray`].
     pub(crate) fn restart(self, disks: &Disks) -> Result<Self, StartError> {
         let (stop_channel, endings) = StopChannel::with_signal_handlers()?;
         let config = self.config.clone();
@@ -354,7 +358,7 @@ impl Node {
     ) -> Result<Self, StartError> {
         let was_asked = stop_channel.was_asked.clone();
         match Self::start_with_stop_channel(config.clone(), disks, stop_channel, endings) {
-            Err(StartError::Ended(Ending::AddressChanged)) => {
+            Err(StartError::Ended(Ending::AddressChanged | Ending::Stray)) => {
                 let (stop_channel, endings) = StopChannel::with_signal_handlers()?;
                 if was_asked.load(Ordering::Relaxed) {
                     return Err(StartError::Ended(Ending::Asked));
@@ -448,6 +452,10 @@ impl Node {
         let quorum = match quorum {
             Ok(quorum) => quorum,
             Err(error) => return Err(directories.abort_start(error)),
+        };
+        let listeners = match quorum.admit_clients(&config, listeners, &counters) {
+            Ok(listeners) => listeners,
+            Err(error) => return Err(abort_start(quorum, directories, error)),
         };
         http.iter().for_each(http::HttpListenerState::log_status);
         let (isr_proposals, proposed) = isr_change::queue();

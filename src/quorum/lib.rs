@@ -28,6 +28,7 @@ mod majority;
 mod membership;
 pub mod relay;
 mod roster;
+mod strangers;
 mod transport;
 
 use std::collections::BTreeSet;
@@ -66,6 +67,7 @@ pub use listener::{BrokerConnection, BrokerDoor, CallAnswer, ServeBrokers};
 pub use membership::{NodeRegistry, QuorumHandle};
 pub use ottla_broker::members::node_id;
 pub use roster::AddressRoster;
+pub use strangers::Strangers;
 use transport::describe_dns_resolution;
 pub use transport::{
     Carriers, carriers_with_roster, roster_of, send_health_check, split_host_port,

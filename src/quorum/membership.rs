@@ -10,6 +10,7 @@ mod orders;
 mod registry;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -64,6 +65,7 @@ pub(super) struct MembershipManager {
     /// stored, and throughout a leadership transfer that an operator has requested.
     order_lock: tokio::sync::Mutex<()>,
     admissions: Mutex<AdmissionState>,
+    pub(super) refuses_joins: AtomicBool,
 }
 
 #[derive(Default)]
@@ -74,8 +76,8 @@ struct AdmissionState {
     /// The controller-only nodes among a new cluster's initial nodes, each with the highest feature
     /// level that it supports.
     founders: BTreeMap<BrokerId, u16>,
-    /// Rate-limits the warnings about peers that belong to another cluster, or to another recovery
-    /// or restore of this cluster.
+    /// Rate-limits the warnings about peers that belong to another recovery or restore of this
+    /// cluster.
     foreign_peer_warning: ThrottledWarning,
 }
 
@@ -106,6 +108,7 @@ impl MembershipManager {
             wake: Notify::new(),
             order_lock: tokio::sync::Mutex::default(),
             admissions: Mutex::default(),
+            refuses_joins: AtomicBool::new(false),
         })
     }
 
@@ -249,21 +252,10 @@ impl MembershipManager {
                 .hello
                 .is_some_and(|it| it.cluster == me.cluster && it.quorum_id() != me.quorum_id())
         };
-        let is_of_other_cluster = |response: &&PeerResponse| {
-            let theirs = response.hello.and_then(|it| it.cluster);
-            theirs.is_some() && theirs != me.cluster
-        };
         if let Some(stranger) = responses.iter().find(is_stranger) {
             admissions
                 .foreign_peer_warning
                 .warn(incarnation_mismatch_message(&stranger.peer.address()));
-        } else if let Some(stranger) = responses.iter().find(is_of_other_cluster) {
-            admissions.foreign_peer_warning.warn(format!(
-                "the node at {} belongs to another cluster than this one, although --peers names it. A node that starts once with \
-                 an empty directory and without --peers creates a cluster of its own. If that happened, move its data directory \
-                 away and start it again. Otherwise correct --peers",
-                stranger.peer.address()
-            ));
         }
         let listed = responses
             .into_iter()

@@ -24,7 +24,7 @@ use ottla_raft::{CallClass, CallFuture, Metrics, NodeId, Peer, Transport, Transp
 use ottla_security::ClientSecurity;
 use ottla_wire::private::PrivateApi;
 
-use super::hello::{Addresses, Hello, HelloError};
+use super::hello::{Addresses, Hello, HelloError, KnownAddresses};
 use super::node_id;
 use super::roster::AddressRoster;
 use link::{Identity, LazyConnection, OpenError};
@@ -294,6 +294,17 @@ impl Peers {
     /// Asks the node at `address` whether `node` is a member of its quorum. Returns `false` if a
     /// call fails.
     pub(super) async fn remote_quorum_has_member(&self, address: &str, node: BrokerId) -> bool {
+        let answer = self.ask_member_about(address, node).await;
+        answer.is_some_and(|(_, known)| known.members.iter().flatten().any(|(id, _)| *id == node))
+    }
+
+    /// Returns the `Hello` of the node at `address` and the addresses that it knows, including that
+    /// of `node`. Returns `None` if a call fails, or if that node is in no quorum.
+    pub(super) async fn ask_member_about(
+        &self,
+        address: &str,
+        node: BrokerId,
+    ) -> Option<(Hello, KnownAddresses)> {
         let call_hello = async |question: &[u8]| {
             let answer = self.call(
                 CallDestination::any_node_at(address.to_owned()),
@@ -308,10 +319,8 @@ impl Peers {
         // existing cluster is calling, and would postpone creating a new cluster.
         call_hello(&[])
             .await
-            .is_some_and(|(hello, _)| hello.is_initialized)
-            && call_hello(&node.get().to_be_bytes())
-                .await
-                .is_some_and(|(_, known)| known.members.iter().flatten().any(|(id, _)| *id == node))
+            .filter(|(hello, _)| hello.is_initialized)?;
+        call_hello(&node.get().to_be_bytes()).await
     }
 }
 

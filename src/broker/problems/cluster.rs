@@ -1,10 +1,13 @@
 //! The problems of the quorum and of the cluster as a whole.
 
+use std::collections::BTreeSet;
+
 use ottla_config::agreement::{self, Difference};
 use ottla_metadata::image::Ailment;
 use ottla_metadata::mirror::ReadOnly;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage};
 use ottla_raft::majority;
+use ottla_telemetry::listing::listed;
 use ottla_telemetry::problems::{Code, Problem};
 
 use crate::Broker;
@@ -57,8 +60,25 @@ pub(super) fn metadata_problems(image: &MetadataImage) -> Vec<Problem> {
         .chain(leaderless)
         .chain(under_replicated)
         .chain(differences)
+        .chain(missing_listeners(image))
         .chain(read_only_problem(image))
         .collect()
+}
+
+fn missing_listeners(image: &MetadataImage) -> impl Iterator<Item = Problem> {
+    let running = || image.brokers().iter().filter(|it| !it.is_fenced);
+    let mut names = BTreeSet::new();
+    names.extend(
+        running()
+            .flat_map(|it| &it.endpoints)
+            .map(|it| &it.listener),
+    );
+    names.into_iter().filter_map(move |name| {
+        let lacking = running().filter(|broker| broker.endpoints.iter().all(|it| it.listener != *name));
+        let ids: Vec<_> = lacking.map(|it| it.id).collect();
+        let message = format!("the listener {name} is missing on broker {}, so its clients take that broker to be down", listed(&ids));
+        (!ids.is_empty()).then(|| Problem::new(Code::ListenersDiffer, message).affecting("broker", ids))
+    })
 }
 
 /// Reports a cluster that was made read-only and is not a standby (a mirrored copy of another

@@ -87,15 +87,19 @@ fn spawn_address_watcher(
         tracing::warn!(
             "this machine has lost the address {old}, and {host} now resolves to {new}: restarting to listen there"
         );
-        // The quorum's thread, which handles signals, is about to exit.
-        if let Err(error) = spawn_signal_thread(stop_channel.clone()) {
-            tracing::warn!(%error, "this node may miss a signal during its restart");
-        }
-        stop_channel.request_stop(Ending::AddressChanged);
+        request_restart(&stop_channel, Ending::AddressChanged);
     };
     let thread = std::thread::Builder::new().name("address".to_owned());
     let thread = thread.spawn(watch);
     thread.map(drop).map_err(StartError::Thread)
+}
+
+pub(super) fn request_restart(stop_channel: &StopChannel, reason: Ending) {
+    // The quorum's thread, which handles signals, is about to exit.
+    if let Err(error) = spawn_signal_thread(stop_channel.clone()) {
+        tracing::warn!(%error, "this node may miss a signal during its restart");
+    }
+    stop_channel.request_stop(reason);
 }
 
 /// Waits until `bound` is no longer an address of this machine, and `host` resolves to an address

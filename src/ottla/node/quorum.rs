@@ -31,6 +31,7 @@ use super::identity::QuorumListener;
 use super::old_brokers::StoredRegistrations;
 use super::old_secrets::ObsoleteSecretEraser;
 use super::probe::TcpProber;
+use super::stray::StrayCheck;
 use super::surveyor::Surveyor;
 use super::{Disks, Ending, StartError, StopChannel};
 use crate::broker::admin::Admin;
@@ -238,6 +239,22 @@ impl QuorumThread {
         checkups
     }
 
+    /// Returns the clients' listeners, unless this node has created its cluster by mistake.
+    pub(super) fn admit_clients(
+        &self,
+        config: &NodeConfig,
+        listeners: Vec<Listener>,
+        counters: &Counters,
+    ) -> Result<Vec<Listener>, StartError> {
+        let check = StrayCheck::new(config, self.handles.quorum.clone());
+        let listeners = self.block_on_unless_stopped(check.clone().admit(listeners))?;
+        task::spawn_on(
+            &self.runtime,
+            check.watch(counters.problems.reporter(), self.stop_channel.clone()),
+        );
+        Ok(listeners)
+    }
+
     /// Starts serving other brokers' calls on the quorum listener.
     pub(super) fn serve_broker_calls(&self, service: BrokerCallService) {
         self.handles.door.serve(Arc::new(service));
@@ -277,17 +294,17 @@ impl QuorumThread {
 
     /// Runs the future `what` on the quorum's thread, and blocks until it completes. Fails if the
     /// node has to stop first.
-    pub(super) fn block_on_unless_stopped(
+    pub(super) fn block_on_unless_stopped<T: Send + 'static>(
         &self,
-        what: impl Future<Output = ()> + Send + 'static,
-    ) -> Result<(), StartError> {
+        what: impl Future<Output = T> + Send + 'static,
+    ) -> Result<T, StartError> {
         let (answer, answered) = sync_channel(1);
         let stop_channel = self.stop_channel.clone();
         task::spawn_on(&self.runtime, async move {
             let outcome = tokio::select! {
                 biased;
                 ending = stop_channel.wait_for_stop() => Err(StartError::Ended(ending)),
-                () = what => Ok(()),
+                value = what => Ok(value),
             };
             let _ = answer.send(outcome);
         });

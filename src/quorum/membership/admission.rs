@@ -8,6 +8,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ottla_controller::command::{AlterNodes, NodeError};
 use tokio::time::Instant;
@@ -28,7 +29,8 @@ impl MembershipManager {
     /// response, or an empty vector after a failure. The work runs on the quorum's runtime, which
     /// owns the connections to other nodes.
     pub(crate) async fn on_join_call(self: Arc<Self>, request: &[u8]) -> Vec<u8> {
-        let Some(request) = JoinRequest::decode(request) else {
+        let is_open = !self.refuses_joins.load(Ordering::Relaxed);
+        let Some(request) = JoinRequest::decode(request).filter(|_| is_open) else {
             return Vec::new();
         };
         let runtime = self.runtime.clone();

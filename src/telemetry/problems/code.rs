@@ -55,7 +55,8 @@ codes! {
         /// The bootstrap addresses lead to different clusters. Only the command line can see this
         /// problem, so it raises no alert.
         ClustersMixed "clusters-mixed"
-            "list the brokers of one cluster only; nodes form one cluster only if they start with the same --peers";
+            "list the brokers of one cluster only; if these nodes should be one cluster, see \"A node has created its own cluster\" \
+             in docs/cluster.md";
         /// A registered broker is fenced. This is only a warning while as many brokers are live as
         /// `--brokers` asks for.
         BrokerDown "broker-down"
@@ -347,7 +348,14 @@ codes! {
         /// A broker has been down for `balance.repair.after.ms`, or for 30 minutes if healing is
         /// off. Moves no longer wait for it.
         BrokerLost "broker-lost"
-            "start the node, or run `ottla broker decommission` if it is gone for good";
+            "start the node; if it is gone for good, run `ottla broker decommission`, which needs enough other brokers for its replicas";
+        /// A node's `--peers` or `--join` names a running node of another cluster.
+        PeerForeign "peer-foreign"
+            "compare `ottla cluster status` at each address, and read the logs of those nodes; correct a wrong address, or see \
+             \"A node has created its own cluster\" in docs/cluster.md";
+        /// Some brokers lack a listener that others have, so its clients cannot use their partitions.
+        ListenersDiffer "listeners-differ"
+            "add the listener to those brokers and restart them one at a time, unless you are removing it from all";
     }
 }
 

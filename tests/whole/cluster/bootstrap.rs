@@ -10,6 +10,7 @@ use ottla::wire::error_code::ErrorCode;
 use ottla_jepsen::launch::NodeCommand;
 use rustix::process::Signal;
 
+use crate::lab::problems::Health as _;
 use crate::lab::run::signal;
 use crate::lab::{IDS, Lab, OTTLA, PATIENCE, at, free_address, free_addresses, named, until};
 
@@ -167,6 +168,104 @@ fn a_node_without_peers_is_alone_until_it_is_told_of_the_others() {
     lab.spawn(3);
     lab.assert_is_one_cluster("t");
     assert_eq!(lab.cluster_of(1), alone);
+}
+
+#[test]
+fn a_replacement_that_once_started_alone_serves_no_client() {
+    let mut lab = Lab::start_three();
+    lab.kill(3);
+    lab.wipe(3);
+    let address = free_address();
+    let alone = NodeCommand::new(OTTLA)
+        .arguments([
+            "node",
+            "start",
+            "--id",
+            "3",
+            "--http",
+            "off",
+            "--listen",
+            &address.to_string(),
+            "--data",
+        ])
+        .arguments([lab.data(3)]);
+    alone.clone().start().unwrap().stop().unwrap();
+    let own_cluster = lab.cluster_of(3);
+    let [first, second, own] = [0, 1, 2].map(|index| lab.quorum[index].to_string());
+    for (peers, are_others_late) in [
+        (named(&lab.quorum), true),
+        (format!("{first},{second},{own}"), false),
+    ] {
+        let listed = alone
+            .clone()
+            .arguments(["--peers", &peers, "--quorum-listen", &own]);
+        if are_others_late {
+            lab.kill(1);
+            lab.kill(2);
+        }
+        let mut stray = listed.spawn().unwrap();
+        if are_others_late {
+            stray.wait_until_ready().unwrap();
+            lab.spawn(1);
+            lab.spawn(2);
+            lab.until_ready();
+        }
+        assert!(stray.says(&["this node serves no clients"], PATIENCE));
+        assert!(std::net::TcpStream::connect(address).is_err());
+        lab.until_problem("peer-foreign", "address:");
+        if !are_others_late {
+            let newcomer = NodeCommand::node(OTTLA, &lab.data(4));
+            let newcomer = newcomer.arguments([
+                "--id",
+                "4",
+                "--roles",
+                "broker",
+                "--join",
+                &format!("{own},{first}"),
+            ]);
+            newcomer.start().unwrap().stop().unwrap();
+            assert_eq!(lab.cluster_of(4), lab.cluster_of(1));
+        }
+        stray.stop().unwrap();
+    }
+    assert_eq!(lab.cluster_of(3), own_cluster);
+    lab.wipe(3);
+    lab.spawn(3);
+    lab.assert_is_one_cluster("t");
+    lab.until_cured("peer-foreign");
+}
+
+#[test]
+fn a_listener_that_some_brokers_lack_is_reported() {
+    let mut lab = Lab::three();
+    let listeners = format!(
+        "listeners=PLAINTEXT://{},OUTSIDE://{}",
+        free_address(),
+        free_address()
+    );
+    lab.commands[0] = NodeCommand::new(OTTLA)
+        .arguments([
+            "node",
+            "start",
+            "--id",
+            "1",
+            "--http",
+            "off",
+            "--peers",
+            &named(&lab.quorum),
+            "-c",
+            &listeners,
+        ])
+        .arguments([
+            "-c",
+            "listener.security.protocol.map=OUTSIDE:PLAINTEXT",
+            "--data",
+        ])
+        .arguments([lab.data(1)]);
+    lab.start_all();
+    lab.until_problem("listeners-differ", "broker:3");
+    lab.stop(1);
+    lab.until_cured("listeners-differ");
 }
 
 /// A step of a node's beginning, by what it leaves behind.

@@ -1,0 +1,84 @@
+//! Keeps clients away from a node that has created a cluster of its own by mistake, and reports
+//! any other listed node of another cluster.
+
+use std::time::Duration;
+
+use ottla_quorum::{QuorumHandle, Strangers};
+use ottla_runtime::task;
+use ottla_telemetry::listing::listed;
+use ottla_telemetry::problems::{Code, Problem, Reporter};
+
+use super::{Ending, StopChannel, names};
+use crate::config::{NodeConfig, Peer};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
+
+#[derive(Clone)]
+pub(super) struct StrayCheck {
+    quorum: QuorumHandle,
+    /// The nodes of `--peers` or `--join`.
+    listed: Vec<Peer>,
+    directories: String,
+}
+
+impl StrayCheck {
+    pub(super) fn new(config: &NodeConfig, quorum: QuorumHandle) -> Self {
+        Self {
+            quorum,
+            listed: [&config.peers[..], &config.membership.join].concat(),
+            directories: listed(config.storage.dirs.iter().map(|it| it.display())),
+        }
+    }
+
+    /// Returns the clients' `listeners` unless this node is stray. In that case it closes them, so
+    /// that clients try their next address, and never returns: the other cluster may only be down
+    /// when it stops answering.
+    pub(super) async fn admit<T>(self, listeners: T) -> T {
+        if !self.quorum.is_sole_member() {
+            return listeners;
+        }
+        let strangers = self.quorum.strangers(&self.listed).await;
+        if !strangers.is_stray {
+            return listeners;
+        }
+        drop(listeners);
+        self.quorum.refuse_joins();
+        loop {
+            tracing::error!(
+                "this node serves no clients: its data belong to a cluster of its own, but the nodes at {} belong to another one that \
+                 expects this node. That happens if a node starts once before it has its settings. To join them, stop this node, move \
+                 the contents of {} elsewhere, and start it again. Keep those files if clients may have written to this node; a node \
+                 with other ports and no peers can serve them",
+                listed(&strangers.addresses),
+                self.directories
+            );
+            tokio::time::sleep(REMINDER_INTERVAL).await;
+        }
+    }
+
+    /// The other nodes may start later than this one. A stray node then restarts, and waits in
+    /// [`Self::admit`].
+    pub(super) async fn watch(self, mut reporter: Reporter, stop_channel: StopChannel) {
+        while !self.listed.is_empty() {
+            task::sleep_aligned(CHECK_INTERVAL).await;
+            let Strangers {
+                addresses,
+                is_stray,
+            } = self.quorum.strangers(&self.listed).await;
+            if addresses.is_empty() {
+                reporter.clear();
+            } else if is_stray && stop_channel.owns_process {
+                return names::request_restart(&stop_channel, Ending::Stray);
+            } else {
+                let message = format!(
+                    "this node's settings name nodes of another cluster, at {}",
+                    listed(&addresses)
+                );
+                reporter.raise(
+                    Problem::new(Code::PeerForeign, message).affecting("address", addresses),
+                );
+            }
+        }
+    }
+}
