@@ -1,6 +1,8 @@
 //! The certificate authority of `ottla cluster init`. It issues certificates for servers only
 //! (decision 0060).
 
+mod chain;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -35,8 +37,19 @@ struct Signer {
     issuer: Issuer<'static, KeyPair>,
     /// Its certificate and those above it as PEM, without the root.
     chain: String,
-    /// The end of its certificate, since 1970.
+    /// The end of its certificate or of one above it, since 1970.
     end: Duration,
+}
+
+/// How long clients accept a node's certificate.
+#[derive(Debug)]
+pub struct Prospect {
+    /// The first end in its chain, in seconds since 1970.
+    pub end: i64,
+    /// The authority that ends then, so that a renewal would not last longer.
+    pub ending_authority: Option<String>,
+    /// Why clients with OpenSSL refuse it already.
+    pub objection: Option<String>,
 }
 
 impl Authority {
@@ -54,7 +67,7 @@ impl Authority {
         let mut parameters = parameters(&name, &[], start() + DAY * AUTHORITY_DAYS)?;
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().map_err(not_issued)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(not_issued)?;
         let certificate = parameters.self_signed(&key).map_err(not_issued)?;
         let text = key.serialize_pem() + &certificate.pem();
         let mut authority = Self {
@@ -117,29 +130,49 @@ impl Authority {
                  certificates yourself"
             ));
         }
-        let end = certificate.validity().not_after.timestamp();
+        let path = chain::path_from(der, &self.certificates);
+        let ends = path
+            .iter()
+            .filter_map(|it| parsed(it))
+            .map(|it| it.validity().not_after.timestamp());
+        // Some clients accept an expired root, so a cluster that has one can still be renewed.
+        let end = ends
+            .filter(|it| *it > now())
+            .fold(certificate.validity().not_after.timestamp(), i64::min);
         let issuer = Issuer::from_ca_cert_der(der, key)
             .map_err(|error| format!("belongs to an unsupported certificate: {error}"))?;
         self.signer = Some(Signer {
             issuer,
-            chain: self.chain_from(der),
+            chain: path
+                .into_iter()
+                .filter(|it| !is_root(it))
+                .map(as_pem)
+                .collect(),
             end: Duration::from_secs(end.max(0).unsigned_abs()),
         });
         Ok(())
     }
 
-    /// During a change of the authority, the trust store has unrelated certificates too.
-    fn chain_from(&self, first: &CertificateDer<'static>) -> String {
-        let path = std::iter::successors(Some(first), |der| {
-            let below = parsed(der)?;
-            self.certificates
-                .iter()
-                .rfind(|it| parsed(it).is_some_and(|it| it.subject() == below.issuer()))
-        });
-        path.take(self.certificates.len())
-            .take_while(|it| !is_root(it))
-            .map(as_pem)
-            .collect()
+    /// Examines the chain in a node's key store. Returns `None` if it has no certificate.
+    pub fn prospect(&self, store: &[u8]) -> Option<Prospect> {
+        let mut known = identity(store).ok()?.certificates;
+        let own = known.first()?.clone();
+        known.extend_from_slice(&self.certificates);
+        let mut prospect = Prospect {
+            end: parsed(&own)?.validity().not_after.timestamp(),
+            ending_authority: None,
+            objection: None,
+        };
+        for (depth, der) in (0..).zip(chain::path_from(&own, &known).into_iter().skip(1)) {
+            let authority = parsed(der)?;
+            let end = authority.validity().not_after.timestamp();
+            if end <= prospect.end {
+                prospect.end = end;
+                prospect.ending_authority = Some(authority.subject().to_string());
+            }
+            prospect.objection = chain::objection(&authority, depth, now()).or(prospect.objection);
+        }
+        Some(prospect)
     }
 
     /// The certificates as PEM.
@@ -164,7 +197,7 @@ impl Authority {
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         parameters.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().map_err(not_issued)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(not_issued)?;
         let certificate = parameters
             .signed_by(&key, &signer.issuer)
             .map_err(not_issued)?;
@@ -182,16 +215,7 @@ impl Authority {
     /// # Errors
     /// The reason why not.
     pub fn check(&self, store: &[u8], names: &[String]) -> Result<(), String> {
-        let mut contents = Contents::default();
-        contents
-            .add(
-                store,
-                Purpose::Identity {
-                    store_password: None,
-                    key_password: None,
-                },
-            )
-            .map_err(|problem| format!("it {problem}"))?;
+        let contents = identity(store)?;
         let (own, chain) = contents
             .certificates
             .split_first()
@@ -219,6 +243,22 @@ impl Authority {
 /// Whether a certificate can have this host name or IP address.
 pub fn is_host(name: &str) -> bool {
     ServerName::try_from(name).is_ok() && !name.ends_with('.')
+}
+
+fn identity(store: &[u8]) -> Result<Contents, String> {
+    let purpose = Purpose::Identity {
+        store_password: None,
+        key_password: None,
+    };
+    let mut contents = Contents::default();
+    contents
+        .add(store, purpose)
+        .map_err(|problem| format!("it {problem}"))?;
+    Ok(contents)
+}
+
+fn now() -> i64 {
+    tls::now().as_secs().cast_signed()
 }
 
 /// Certificates begin a day ago, for clocks that are behind.

@@ -96,11 +96,12 @@ impl<T> Loaded<T> {
     }
 
     /// The validity of that certificate of the chain which expires first, in seconds since 1970.
+    /// Among equals it is the oldest, so that a renewal does not hide the end of its authority.
     fn validity(&self) -> Option<Range<i64>> {
         let certificates = self.chain.iter().filter_map(trust::parsed);
         certificates
             .map(|it| it.validity().not_before.timestamp()..it.validity().not_after.timestamp())
-            .min_by_key(|it| it.end)
+            .min_by_key(|it| (it.end, it.start))
     }
 
     fn has_expired(&self) -> bool {

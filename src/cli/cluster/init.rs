@@ -12,6 +12,8 @@ mod layout;
 mod properties;
 mod report;
 mod server;
+mod steps;
+mod warnings;
 
 use std::path::PathBuf;
 
@@ -21,6 +23,7 @@ use self::directory::Directory;
 use self::keys::Keys;
 use self::layout::Host;
 use self::report::Outcome;
+use self::steps::Run;
 use crate::dry_run::DryRun;
 use crate::output::{OutputFormat, print};
 use crate::say;
@@ -44,9 +47,13 @@ pub(crate) struct Options {
     /// A further name for all certificates, such as that of a load balancer (repeatable)
     #[arg(long, value_name = "HOST", value_parser = layout::host_name)]
     alias: Vec<String>,
-    /// A further setting for all nodes (repeatable); an empty value removes it
+    /// A further setting for all nodes (repeatable); an empty value removes it, {host} and {id}
+    /// stand for each node's own, and listeners are added to the generated one
     #[arg(short, long, value_name = "KEY=VALUE")]
     config: Vec<KeyValue>,
+    /// Apply the --config of this run only to this node (repeatable)
+    #[arg(long, value_name = "HOST", value_parser = layout::host_name, requires = "config")]
+    on: Vec<String>,
     /// Give every node a new key and certificate
     #[arg(long)]
     renew: bool,
@@ -88,14 +95,20 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let layout = before.with(options)?;
     let mut keys = Keys::load(&mut directory, &layout, options)?;
     for node in &layout.nodes {
-        directory.generate(&node.file(server::FILE), server::properties(&layout, node)?)?;
-        keys.equip(&mut directory, node)?;
+        let (text, config) = server::properties(&layout, node, keys.has_alternate_secret())?;
+        directory.generate(&node.file(server::FILE), text)?;
+        keys.equip(&mut directory, node, &config)?;
     }
     clients::generate(&mut directory, &layout, &keys)?;
     if !options.dry_run.is_on {
         directory.write(&layout)?;
     }
-    let outcome = Outcome::new(&directory, &before, &layout, options);
+    let run = Run {
+        directory: &directory,
+        before: &before,
+        layout: &layout,
+    };
+    let outcome = Outcome::new(&run, keys.first_end(), options);
     print(&outcome, options.output.or_json(options.json))?;
     for warning in &outcome.warnings {
         say(&format!("warning: {warning}"));

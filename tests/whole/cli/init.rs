@@ -1,6 +1,8 @@
 //! `ottla cluster init`. The proof `security/production-walk-through` runs a whole cluster on
 //! separate hosts.
 
+mod later;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -68,7 +68,7 @@ fn connection(comment: &str, bootstrap: &str) -> Properties {
 
 fn java(bootstrap: &str, trust_store: &str) -> Properties {
     let mut file = connection(
-        "For the Java client, and for --command-config of ottla and of Kafka's scripts.",
+        "For the Java client from 2.7 on, and for --command-config of ottla and of Kafka's scripts.",
         bootstrap,
     );
     file.set("ssl.truststore.type", "PEM");

@@ -16,11 +16,20 @@ use ottla_config::file::read_text;
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
-use super::{clients, keys};
+use super::{clients, keys, server};
 use crate::private_file;
 
 pub(super) const MANIFEST: &str = "cluster.json";
 const FORMAT: u32 = 1;
+/// The comments that 0.1.5 wrote instead of today's. A file keeps them until its settings change,
+/// because a new comment is no reason to install it again.
+const REWORDED: [(&str, &str); 2] = [
+    (
+        "Change it with that command.",
+        "Add broker.rack to name its zone.",
+    ),
+    ("For the Java client from 2.7 on,", "For the Java client,"),
+];
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Manifest {
@@ -50,6 +59,41 @@ pub(super) struct Change {
     pub(super) action: Action,
     #[serde(skip)]
     text: String,
+    #[serde(skip)]
+    replaced: Option<Vec<u8>>,
+}
+
+impl Change {
+    pub(super) fn is_swapped_with(&self, other: &Self) -> bool {
+        let takes_from =
+            |to: &Self, from: &Self| from.replaced.as_deref() == Some(to.text.as_bytes());
+        takes_from(self, other) && takes_from(other, self)
+    }
+}
+
+/// Undoes what git or an editor on Windows does to a text.
+fn as_generated(bytes: &[u8]) -> Vec<u8> {
+    let mut text = bytes
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(bytes)
+        .to_vec();
+    text.retain(|byte| *byte != b'\r');
+    text
+}
+
+/// Whether the directory has the files of a cluster, or those of some nodes.
+fn has_cluster_files(root: &Path) -> bool {
+    let inner = fs::read_dir(root)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|it| it.path());
+    let mut files = inner
+        .chain([root.to_owned()])
+        .filter_map(|it| fs::read_to_string(it.join(server::FILE)).ok());
+    root.join(clients::ADMIN).exists()
+        || root.join(keys::AUTHORITY).exists()
+        || files.any(|it| it.contains(server::TITLE))
 }
 
 /// `last` is the checksum of the text that was generated before `wanted`.
@@ -70,6 +114,8 @@ pub(super) struct Directory {
     stored: Manifest,
     next: Manifest,
     pub(super) changes: Vec<Change>,
+    /// The generated files that the operator has changed.
+    pub(super) edited: BTreeSet<String>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -88,8 +134,9 @@ impl Directory {
             // Without this check, the next node would be treated as the first one and would create
             // a second cluster.
             ensure!(
-                !root.join(clients::ADMIN).exists() && !root.join(keys::AUTHORITY).exists(),
-                "{} is missing, but the directory has the files of a cluster: restore it, or choose another directory",
+                !has_cluster_files(root),
+                "{} is missing, but the directory has the files of a cluster: restore it, or see \"If the directory is lost\" \
+                 in docs/security.md; a new cluster needs another directory",
                 path.display()
             );
             Manifest {
@@ -104,7 +151,9 @@ impl Directory {
             stored.format
         );
         for (file, checksum) in std::mem::take(&mut stored.pending) {
-            if fs::read(root.join(&file)).is_ok_and(|it| crc32fast::hash(&it) == checksum) {
+            if fs::read(root.join(&file))
+                .is_ok_and(|it| crc32fast::hash(&as_generated(&it)) == checksum)
+            {
                 stored.generated.insert(file, checksum);
             }
         }
@@ -114,6 +163,7 @@ impl Directory {
             next: stored.clone(),
             stored,
             changes: Vec::new(),
+            edited: BTreeSet::new(),
             warnings: Vec::new(),
         })
     }
@@ -159,24 +209,45 @@ impl Directory {
 
     pub(super) fn add_original(&mut self, file: &str, text: String) {
         self.next.originals.insert(file.to_owned());
+        self.add_file(file, text);
+    }
+
+    /// Writes a file that later runs do not need.
+    pub(super) fn add_file(&mut self, file: &str, text: String) {
         self.changes.push(Change {
             file: file.to_owned(),
             action: Action::Create,
             text,
+            replaced: None,
         });
     }
 
-    pub(super) fn generate(&mut self, file: &str, text: String) -> Result<()> {
-        let last = self
-            .next
+    pub(super) fn warn(&mut self, warning: String) {
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
+    pub(super) fn generate(&mut self, file: &str, mut text: String) -> Result<()> {
+        let last = self.next.generated.get(file).copied();
+        let earlier = REWORDED
+            .iter()
+            .fold(text.clone(), |text, (new, old)| text.replace(new, old));
+        if last == Some(crc32fast::hash(earlier.as_bytes())) {
+            text = earlier;
+        }
+        self.next
             .generated
             .insert(file.to_owned(), crc32fast::hash(text.as_bytes()));
-        let present = self.read(file)?;
+        let present = self.read(file)?.as_deref().map(as_generated);
         let action = decide(present.as_deref(), last, text.as_bytes());
         let is_edited = action.is_none() && present.as_deref() != Some(text.as_bytes());
         let is_proposed = self
             .read(&proposal(file))?
-            .is_some_and(|it| it == text.as_bytes());
+            .is_some_and(|it| as_generated(&it) == text.as_bytes());
+        if is_edited || action == Some(Action::Propose) {
+            self.edited.insert(file.to_owned());
+        }
         if action == Some(Action::Propose) || (is_edited && is_proposed) {
             self.warnings.push(format!(
                 "you have edited {}, so it lacks a change: take that from {}, and then delete that file",
@@ -188,6 +259,7 @@ impl Directory {
             file: file.to_owned(),
             action,
             text,
+            replaced: present,
         }));
         Ok(())
     }

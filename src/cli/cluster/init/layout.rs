@@ -13,10 +13,12 @@ use ottla_raft::members::choose_voters;
 use ottla_security::authority::is_host;
 use serde::{Deserialize, Serialize};
 
-use super::{Options, clients, directory, keys};
+use super::{Options, clients, directory, keys, server};
 
 /// The directory that the packaged systemd unit lets a node write to.
 pub(super) const DEFAULT_DATA: &str = "/var/lib/ottla";
+const HOST_PLACEHOLDER: &str = "{host}";
+const ID_PLACEHOLDER: &str = "{id}";
 const VOTERS_MAX: usize = 3;
 /// A node's directory is named after its host, so a host must not have one of these names.
 const RESERVED: [&str; 6] = [
@@ -32,7 +34,7 @@ const RESERVED: [&str; 6] = [
 #[derive(Clone, Debug)]
 pub(super) struct Host {
     id: Option<i32>,
-    name: String,
+    pub(super) name: String,
     rack: Option<String>,
 }
 
@@ -70,6 +72,14 @@ pub(super) fn host_name(text: &str) -> Result<String, &'static str> {
         .ok_or("expected a host name without a final dot, or an IP address; --port sets the port")
 }
 
+fn set(settings: &mut BTreeMap<String, String>, key: &str, value: &str) {
+    if value.is_empty() {
+        settings.remove(key);
+    } else {
+        settings.insert(key.to_owned(), value.to_owned());
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Node {
@@ -81,6 +91,9 @@ pub(super) struct Node {
     pub(super) http_port: u16,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) rack: Option<String>,
+    /// These override the settings of all nodes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) settings: BTreeMap<String, String>,
 }
 
 impl Node {
@@ -161,6 +174,12 @@ impl Layout {
             directory.parse::<IpAddr>().is_err(),
             "the first argument is the directory for the files, as in `ottla cluster init prod {directory}`"
         );
+        ensure!(
+            !options.renew || !self.nodes.is_empty(),
+            "{directory} has no {}, so there is nothing to renew: name the cluster's own directory, or see \"If the directory is lost\" \
+             in docs/security.md",
+            directory::MANIFEST
+        );
         let mut next = self.clone();
         for host in &options.hosts {
             next.add(host, options)?;
@@ -177,18 +196,18 @@ impl Layout {
             directory::MANIFEST
         );
         if self.nodes.is_empty() && next.nodes.len() == 1 {
-            next.set("flush.on.ack", "true");
+            set(&mut next.settings, "flush.on.ack", "true");
         }
         if let Some(url) = &options.store {
             ensure!(
                 !url.is_empty(),
                 "--store is empty: give it a URL such as s3://BUCKET/PREFIX"
             );
-            next.set(REMOTE_STORAGE_URL, url);
-            next.set("backup.enable", "true");
+            set(&mut next.settings, REMOTE_STORAGE_URL, url);
+            set(&mut next.settings, "backup.enable", "true");
         }
         for setting in &options.config {
-            next.set(&setting.key, &setting.value);
+            next.configure(&options.on, &setting.key, &setting.value)?;
         }
         next.aliases.extend_from_slice(&options.alias);
         next.aliases.sort();
@@ -216,12 +235,44 @@ impl Layout {
             .sort_by_key(|node| !founders.contains(&id_of(node)));
     }
 
-    fn set(&mut self, key: &str, value: &str) {
-        if value.is_empty() {
-            self.settings.remove(key);
-        } else {
-            self.settings.insert(key.to_owned(), value.to_owned());
+    /// Changes a setting of these `hosts`, or of all nodes if there are none.
+    fn configure(&mut self, hosts: &[String], key: &str, value: &str) -> Result<()> {
+        let mut value = value.to_owned();
+        // The protocols of further listeners must not change that of the quorum.
+        if key == server::PROTOCOLS
+            && !value.is_empty()
+            && server::quorum_entry(&value).is_none()
+            && let Some(entry) = server::quorum_protocol(self)
+        {
+            value = format!("{entry},{value}");
         }
+        if hosts.is_empty() {
+            set(&mut self.settings, key, &value);
+        }
+        for host in hosts {
+            let node = self.nodes.iter_mut().find(|it| it.host == *host);
+            let node = node.with_context(|| {
+                format!("--on {host} is no node of this cluster: check the name")
+            })?;
+            set(&mut node.settings, key, &value);
+        }
+        Ok(())
+    }
+
+    /// The further settings of one node.
+    pub(super) fn settings_of(&self, node: &Node) -> BTreeMap<String, String> {
+        let host = Bracketed(&node.host).to_string();
+        let id = node.id.to_string();
+        let mut settings = BTreeMap::new();
+        for (key, value) in self.settings.iter().chain(&node.settings) {
+            settings.insert(
+                key.clone(),
+                value
+                    .replace(HOST_PLACEHOLDER, &host)
+                    .replace(ID_PLACEHOLDER, &id),
+            );
+        }
+        settings
     }
 
     fn add(&mut self, host: &Host, options: &Options) -> Result<()> {
@@ -250,12 +301,14 @@ impl Layout {
                 id,
                 host,
                 rack,
+                settings: BTreeMap::new(),
                 ..before.clone()
             },
             None => Node {
                 id,
                 host,
                 rack,
+                settings: BTreeMap::new(),
                 data: DEFAULT_DATA.to_owned(),
                 port: 9092,
                 quorum_port: 9093,
@@ -361,7 +414,9 @@ pub(super) mod tests {
     #[test]
     fn mistakes_are_refused_with_their_cause() {
         for (runs, cause) in [
-            ("--renew", "has no cluster yet"),
+            ("", "has no cluster yet"),
+            ("a --renew", "nothing to renew"),
+            ("a --on b -c x=y", "is no node"),
             ("a:9092", "--port sets the port"),
             ("a=", "expected a rack"),
             ("../a", "expected a host name"),

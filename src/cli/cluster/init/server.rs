@@ -1,44 +1,95 @@
 //! The configuration file of one node.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, bail};
 use ottla_config::file::OWN_DIRECTORY;
 use ottla_config::providers::has_placeholder;
 use ottla_config::{NodeConfig, Sources, is_loopback};
 
-use super::keys::{ADMIN_PASSWORD, CLUSTER_SECRET, KEY_STORE, PASSPHRASE, TRUST_STORE};
+use super::directory::MANIFEST;
+use super::keys::{
+    ADMIN_PASSWORD, ALTERNATE_SECRET, CLUSTER_SECRET, KEY_STORE, PASSPHRASE, TRUST_STORE,
+};
 use super::layout::{Layout, Node};
 use super::properties::Properties;
 use crate::output::joined;
 
 pub(super) const FILE: &str = "server.properties";
 
-/// Fails if a node would not start with the operator's settings.
-pub(super) fn properties(layout: &Layout, node: &Node) -> Result<String> {
+pub(super) const PROTOCOLS: &str = "listener.security.protocol.map";
+pub(super) const QUORUM_PROTOCOL: &str = "CONTROLLER:SSL";
+pub(super) const TITLE: &str = "from `ottla cluster init`.";
+
+/// The quorum's entry in a value of [`PROTOCOLS`].
+pub(super) fn quorum_entry(protocols: &str) -> Option<String> {
+    let mut entries = protocols
+        .split(',')
+        .map(|it| it.trim().to_ascii_uppercase());
+    entries.find(|it| it.starts_with("CONTROLLER:"))
+}
+
+pub(super) fn quorum_protocol(layout: &Layout) -> Option<String> {
+    quorum_entry(
+        layout
+            .settings
+            .get(PROTOCOLS)
+            .map_or(QUORUM_PROTOCOL, String::as_str),
+    )
+}
+
+/// Returns the file's text and its meaning. Fails if a node would not start with the operator's
+/// settings.
+pub(super) fn properties(
+    layout: &Layout,
+    node: &Node,
+    has_alternate_secret: bool,
+) -> Result<(String, NodeConfig)> {
     let mut file = Properties::default();
     add_identity(&mut file, layout, node);
-    if let Some((key, _)) = file
-        .settings()
-        .find(|(key, _)| layout.settings.contains_key(key))
+    let mut settings = layout.settings_of(node);
+    for (key, generated) in file.settings() {
+        let Some(given) = settings.get_mut(&key) else {
+            continue;
+        };
+        match key.as_str() {
+            "listeners" | "advertised.listeners"
+                if given
+                    .to_ascii_uppercase()
+                    .split(',')
+                    .any(|it| it.trim().starts_with("SASL_SSL:")) => {}
+            "listeners" | "advertised.listeners" => *given = format!("{generated},{given}"),
+            _ => bail!(
+                "--config cannot set {key}: use the flags for new nodes, or edit the node's entry in {MANIFEST}"
+            ),
+        }
+    }
+    if settings.contains_key("listeners")
+        && !settings.contains_key("security.inter.broker.protocol")
     {
-        bail!(
-            "--config cannot set {key} for all nodes: use the flags for new nodes, or edit each node's {FILE}"
-        );
+        file.set("inter.broker.listener.name", "SASL_SSL");
     }
     add_security(&mut file, layout);
+    if has_alternate_secret {
+        file.set(
+            "cluster.secret.alternate.file",
+            format!("{OWN_DIRECTORY}/{ALTERNATE_SECRET}"),
+        );
+    }
     file.section("Further settings. docs/reference/settings.md lists them all.");
-    for (key, value) in &layout.settings {
+    for (key, value) in &settings {
         file.set(key, value);
     }
     if layout.has_store() {
-        add_passphrase(&mut file, layout);
+        add_passphrase(&mut file, &settings);
     }
     // Only the node's own machine can resolve a placeholder.
     let flags = file.settings().filter(|(_, value)| !has_placeholder(value));
-    NodeConfig::load(&Sources {
+    let config = NodeConfig::load(&Sources {
         flags: flags.collect(),
         ..Sources::default()
     })?;
-    Ok(file.to_string())
+    Ok((file.to_string(), config))
 }
 
 fn add_identity(file: &mut Properties, layout: &Layout, node: &Node) {
@@ -51,13 +102,12 @@ fn add_identity(file: &mut Properties, layout: &Layout, node: &Node) {
             format!(":{port}")
         }
     };
-    let title = format!("The node on {}, from `ottla cluster init`.", node.host);
-    match &node.rack {
-        Some(rack) => {
-            file.section(&title);
-            file.set("broker.rack", rack);
-        }
-        None => file.section(&format!("{title} Add broker.rack to name its zone.")),
+    file.section(&format!(
+        "The node on {}, {TITLE} Change it with that command.",
+        node.host
+    ));
+    if let Some(rack) = &node.rack {
+        file.set("broker.rack", rack);
     }
     file.set("node.id", node.id);
     file.set("log.dirs", &node.data);
@@ -100,7 +150,7 @@ fn add_security(file: &mut Properties, layout: &Layout) {
     file.section(&format!("TLS. The node reloads these files when they change. {OWN_DIRECTORY} is the directory of this file."));
     file.set("ssl.keystore.location", beside(KEY_STORE));
     file.set("ssl.truststore.location", beside(TRUST_STORE));
-    file.set("listener.security.protocol.map", "CONTROLLER:SSL");
+    file.set(PROTOCOLS, QUORUM_PROTOCOL);
     if !layout.aliases.is_empty() {
         // An IPv6 address needs no entry, and cannot have one.
         let names: Vec<_> = layout
@@ -122,14 +172,14 @@ fn add_security(file: &mut Properties, layout: &Layout) {
     file.set("audit.log", "journal");
 }
 
-fn add_passphrase(file: &mut Properties, layout: &Layout) {
+fn add_passphrase(file: &mut Properties, settings: &BTreeMap<String, String>) {
     const PROVIDERS: &str = "config.providers";
     const KEY: &str = "backup.passphrase";
-    if layout.settings.contains_key(KEY) {
+    if settings.contains_key(KEY) {
         return;
     }
     file.section("The passphrase encrypts the users' credentials in backups.");
-    match layout.settings.get(PROVIDERS) {
+    match settings.get(PROVIDERS) {
         Some(others) => file.set(PROVIDERS, format!("{others},secrets")),
         None => file.set(PROVIDERS, "secrets"),
     }
@@ -154,7 +204,7 @@ mod tests {
             ("a b ::2; d", 3, "join=a:9093,b:9093,[::2]:9093"),
         ] {
             let layout = after(runs).unwrap();
-            let text = properties(&layout, &layout.nodes[index]).unwrap();
+            let (text, _) = properties(&layout, &layout.nodes[index], false).unwrap();
             assert!(
                 text.contains(&format!("\ncontroller.quorum.{line}\n")),
                 "{text}"
@@ -170,7 +220,7 @@ mod tests {
             ("a --store bucket", "remote.storage.url"),
         ] {
             let layout = after(run).unwrap();
-            let error = properties(&layout, &layout.nodes[0]).unwrap_err();
+            let error = properties(&layout, &layout.nodes[0], false).unwrap_err();
             assert!(error.to_string().contains(cause), "{error}");
         }
     }

@@ -1,0 +1,91 @@
+//! What is probably a mistake in a cluster's layout, although its files can be written.
+
+use std::collections::BTreeSet;
+
+use ottla_platform::collect::CollectTree as _;
+
+use super::directory::MANIFEST;
+use super::layout::{Host, Layout, Node};
+use super::server;
+use super::steps::Run;
+use crate::output::joined;
+
+/// `named` are the hosts on the command line.
+pub(super) fn of(run: &Run<'_>, named: &[Host]) -> Vec<String> {
+    let layout = run.layout;
+    let mut warnings = Vec::new();
+    if !run.added().is_empty() {
+        warnings.extend(of_growth(run, named));
+    }
+    if layout.nodes.iter().any(|it| it.rack.is_some()) {
+        for Node { host, .. } in layout.nodes.iter().filter(|it| it.rack.is_none()) {
+            warnings.push(format!(
+                "{host} has no rack, unlike other nodes: run this command again with {host}=RACK"
+            ));
+        }
+    }
+    let mut dropped = BTreeSet::new();
+    for (before, after) in run.before.nodes.iter().zip(&layout.nodes) {
+        dropped.extend(&listener_names(run.before, before) - &listener_names(layout, after));
+    }
+    for name in dropped {
+        warnings.push(format!("this removes the listener {name}: to keep it, list it beside the new one in each setting, with a comma"));
+    }
+    if server::quorum_protocol(layout).is_none() {
+        warnings.push(format!(
+            "the quorum's port is not encrypted, because {} lacks {}",
+            server::PROTOCOLS,
+            server::QUORUM_PROTOCOL
+        ));
+    }
+    warnings
+}
+
+fn of_growth(run: &Run<'_>, named: &[Host]) -> Vec<String> {
+    let Layout { nodes: known, .. } = run.before;
+    let mut warnings = Vec::new();
+    if run.layout.nodes.len() == 2 {
+        warnings.push("two nodes cannot survive the loss of one: add a third".to_owned());
+    }
+    let hosts = known.iter().map(|it| &it.host);
+    let unnamed: Vec<_> = hosts
+        .filter(|host| named.iter().all(|it| it.name != **host))
+        .collect();
+    if (1..known.len()).contains(&unnamed.len()) {
+        warnings.push(format!(
+            "the cluster still has {}, because this command only adds nodes: if that was a typing error and no such node has ever \
+             run, remove its entry from {MANIFEST} and run the command again",
+            joined(&unnamed)
+        ));
+    }
+    let edited = known
+        .iter()
+        .filter(|it| run.directory.edited.contains(&it.file(server::FILE)));
+    let edited: Vec<_> = edited.map(|it| &it.host).collect();
+    if !edited.is_empty() {
+        warnings.push(format!(
+            "you have edited the {} of {}, and a new node lacks those edits: give them to this command with --config",
+            server::FILE,
+            joined(&edited)
+        ));
+    }
+    let mut own_keys = BTreeSet::new();
+    own_keys.extend(known.iter().flat_map(|it| it.settings.keys()));
+    for Node { host, settings, .. } in run.added() {
+        for key in own_keys.iter().filter(|key| !settings.contains_key(**key)) {
+            warnings.push(format!("other nodes have their own {key}: if {host} needs one too, add `--on {host} --config {key}=VALUE`"));
+        }
+    }
+    warnings
+}
+
+/// The further listeners of a node.
+fn listener_names(layout: &Layout, node: &Node) -> BTreeSet<String> {
+    let settings = layout.settings_of(node);
+    let listeners = settings
+        .get("listeners")
+        .into_iter()
+        .flat_map(|it| it.split(','));
+    let names = listeners.filter_map(|it| Some(it.split_once(':')?.0.trim().to_ascii_uppercase()));
+    names.filter(|it| it != "SASL_SSL").collect_tree()
+}
