@@ -83,7 +83,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
         options.groups
     };
     if !options.yes && !options.dry_run.is_on {
-        confirm::deletion_of(&format!("{}, with all offsets", listed(&groups)))?;
+        let names = if options.regex {
+            format!("{} (--dry-run lists them all)", listed(&groups))
+        } else {
+            groups.join(", ")
+        };
+        confirm::deletion_of(&format!("{names}, with all offsets"))?;
     }
     let mut client = options.reporting.connect.client()?;
     let mut outcomes = Outcomes::default();
