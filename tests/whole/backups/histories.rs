@@ -202,12 +202,13 @@ fn a_new_cluster_mentions_the_backups_in_its_store() {
 fn a_cluster_does_not_mention_the_backups_of_a_younger_one() {
     let mut lab = lab_with(&[]);
     back_up(&lab);
-    roll_back(&mut lab, |younger| {
-        younger.stop(1);
-        younger.wipe(1);
-        younger.start_all();
-        back_up(younger);
-    });
+    lab.stop(1);
+    fs::rename(lab.data(1), lab.path("older")).unwrap();
+    lab.start_all();
+    back_up(&lab);
+    lab.stop(1);
+    lab.wipe(1);
+    fs::rename(lab.path("older"), lab.data(1)).unwrap();
     lab.start_all();
     back_up(&lab);
     let said = lab.try_run("backup status", "").stdout();
