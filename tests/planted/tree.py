@@ -26,7 +26,7 @@ VARIABLE = "WITHOUT_RULE"
 PROBED = "PROBED_RULE"
 
 # The crates that get a module with the switches. All others use that of ottla-storage.
-WITH_SWITCHES = ("raft/src", "storage/src", "src/schema")
+WITH_SWITCHES = ("raft/src", "storage/src", "src/schema", "src/balance")
 SWITCH = """//! Which rules this process lacks.
 
 const RULES: &[&str] = &[{rules}];
