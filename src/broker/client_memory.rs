@@ -56,12 +56,14 @@ pub(super) async fn measure(broker: &Broker) {
         let after_failover = shares.iter().map(Share::bytes_after_failover).sum();
         let needed = heap::resident_bytes().map(|it| {
             let needed = forecast.needed(it, current, after_failover);
-            // A forecast stops large holders, but no small client while half the memory is free.
-            if it < usable / 2 {
-                needed.min(usable / 2)
+            // A forecast alone stops large holders, but refuses no small client while half the
+            // memory is free, or during a peak.
+            let ceiling = if it < usable / 2 {
+                usable / 2
             } else {
-                needed
-            }
+                it.max(usable / 10 * 9)
+            };
+            needed.min(ceiling)
         });
         holdings.set_node_memory(usable, needed);
     }

@@ -52,6 +52,7 @@ fn ignore_hangups() -> std::io::Result<()> {
 }
 
 fn run_node(config: NodeConfig, disks: &Disks) -> Result<()> {
+    ottla_platform::heap::limit_heaps();
     ignore_hangups()?;
     let Some(mut node) = finish_start(Node::start(config, disks))? else {
         return Ok(());

@@ -29,6 +29,15 @@ pub fn trim() {
     }
 }
 
+/// Gives a small process fewer heaps. Each keeps the large buffers that its threads have freed,
+/// which can add up to more than the process uses. Call this before the threads start.
+pub fn limit_heaps() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    if crate::uses_linux_calls() && std::env::var_os("MALLOC_ARENA_MAX").is_none() {
+        glibc::limit_arenas(crate::memory::usable_bytes());
+    }
+}
+
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[expect(unsafe_code, reason = "rustix does not cover the allocator")]
 mod glibc {
@@ -51,6 +60,16 @@ mod glibc {
         // SAFETY: the call takes no pointer.
         let info = unsafe { libc::mallinfo() };
         u64::from(info.uordblks.cast_unsigned()) + u64::from(info.hblkhd.cast_unsigned())
+    }
+
+    pub(super) fn limit_arenas(usable_bytes: u64) {
+        const BYTES_PER_ARENA: u64 = 128 << 20;
+        /// With more memory, glibc's own limit of eight for each core stays.
+        const ARENAS_MAX: libc::c_int = 32;
+        if let Ok(count @ ..ARENAS_MAX) = libc::c_int::try_from(usable_bytes / BYTES_PER_ARENA) {
+            // SAFETY: the call takes no pointer.
+            unsafe { libc::mallopt(libc::M_ARENA_MAX, count.max(2)) };
+        }
     }
 
     pub(super) fn trim() {

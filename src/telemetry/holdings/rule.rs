@@ -129,11 +129,12 @@ impl Size {
     }
 }
 
-/// The sizes of the memory pool at which the node's memory becomes scarce, and at which it is full.
+/// The sizes of the memory pool at which the node's memory becomes scarce, full and exhausted.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Headroom {
     pub(super) scarce_at: u64,
     full_at: u64,
+    exhausted_at: u64,
 }
 
 impl Headroom {
@@ -152,13 +153,12 @@ impl Headroom {
         let part = |percent: u64| usable / 100 * percent;
         let pool_at = |percent| (used + part(percent)).saturating_sub(needed);
         let reserve = part(FULL_PERCENT - SCARCE_PERCENT);
-        let kept = earlier
-            .map_or(0, |it| it.full_at.min(used + reserve))
-            .min(pool_at(100));
+        let kept = earlier.map_or(0, |it| it.full_at.min(used + reserve));
         let beside_loaded = pool_at(LOADED_PERCENT_MAX).min(loaded + reserve / 4);
         Self {
             scarce_at: pool_at(SCARCE_PERCENT),
             full_at: pool_at(FULL_PERCENT).max(kept).max(beside_loaded),
+            exhausted_at: pool_at(100),
         }
     }
 }
@@ -181,7 +181,10 @@ impl Facts {
         let Some(headroom) = self.headroom else {
             return self.is_within_limit(requested);
         };
-        let left = headroom.full_at.saturating_sub(self.used);
+        let left = headroom
+            .full_at
+            .min(headroom.exhausted_at)
+            .saturating_sub(self.used);
         self.used + requested <= headroom.scarce_at
             || (self.used + requested <= self.limit && self.is_within_limit(requested))
             || self.held + requested <= left / SCARCE_DIVISOR

@@ -65,7 +65,7 @@ fn the_default_limit_stops_leaks_and_admits_crowds_through_peaks() {
         ("the leak after a restart",                  &[(430, 380)],                           350, 30,  false),
         ("a small client beside a leak",              &[(400, 350)],                           0,   20,  true),
         ("the same during a backup",                  &[(400, 350), (950, 350)],               0,   5,   true),
-        ("the same while freed memory is retained",   &[(400, 350), (950, 350), (850, 360)],   0,   3,   true),
+        ("the same while freed memory is retained",   &[(400, 350), (999, 350), (850, 360)],   0,   10,  true),
         ("the same beside an overestimated leak",     &[(400, 700), (950, 700)],               0,   5,   true),
         ("the same after a restart into a peak",      &[(700, 350)],                           350, 5,   true),
         ("the same beside a leak that 0.1.5 allowed", &[(650, 600)],                           600, 5,   true),
