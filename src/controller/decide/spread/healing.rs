@@ -19,7 +19,7 @@ use crate::survey::Trouble;
 pub(crate) enum Brake {
     Drained,
     NoLeader,
-    /// Every other broker has a replica of the partition, or takes none.
+    /// Every other broker keeps a replica of the partition, or takes none.
     NoBroker,
     Off,
     TooManyDown,
@@ -212,7 +212,7 @@ impl<'a> Situation<'a> {
             (self.is_drained(id), Brake::Drained),
             (leader.is_none(), Brake::NoLeader),
             (
-                brokers.all(|it| partition.has_replica(it.id)),
+                brokers.all(|it| final_replicas(partition).any(|id| id == it.id)),
                 Brake::NoBroker,
             ),
             (!self.heals, Brake::Off),

@@ -228,6 +228,16 @@ fn a_move_off_a_leaving_or_dead_broker_gets_another_target_even_with_healing_off
 }
 
 #[test]
+fn a_replica_that_a_move_would_drop_can_replace_a_dead_one() {
+    let mut zoned = Zoned::new("----").with("123");
+    zoned.world.reassign(Some(&[1, 2, 4])).unwrap();
+    zoned.stop(2);
+    report_disk_state(&mut zoned.world, 4, Vacancy::Full);
+    zoned.wait(30);
+    assert_eq!(zoned.placement(), "134");
+}
+
+#[test]
 fn a_healthy_replica_stays_if_its_target_dies() {
     for (wait, balances, target, expected) in [
         ("1800000", "true", &[1, 2, 4][..], "123"),
