@@ -193,12 +193,15 @@ fn a_replacement_that_once_started_alone_serves_no_client() {
     let own_cluster = lab.cluster_of(3);
     let [first, second, own] = [0, 1, 2].map(|index| lab.quorum[index].to_string());
     for (peers, are_others_late) in [
-        (named(&lab.quorum), true),
-        (format!("{first},{second},{own}"), false),
+        (format!("voters={}", named(&lab.quorum)), true),
+        (format!("bootstrap.servers={first},{second},{own}"), false),
     ] {
-        let listed = alone
-            .clone()
-            .arguments(["--peers", &peers, "--quorum-listen", &own]);
+        let listed = alone.clone().arguments([
+            "-c",
+            &format!("controller.quorum.{peers}"),
+            "--quorum-listen",
+            &own,
+        ]);
         if are_others_late {
             lab.kill(1);
             lab.kill(2);
