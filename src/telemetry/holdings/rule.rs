@@ -134,7 +134,7 @@ impl Size {
 pub(super) struct Headroom {
     pub(super) scarce_at: u64,
     full_at: u64,
-    exhausted_at: u64,
+    ceiling: u64,
 }
 
 impl Headroom {
@@ -158,7 +158,7 @@ impl Headroom {
         Self {
             scarce_at: pool_at(SCARCE_PERCENT),
             full_at: pool_at(FULL_PERCENT).max(kept).max(beside_loaded),
-            exhausted_at: pool_at(100),
+            ceiling: pool_at(100),
         }
     }
 }
@@ -183,7 +183,7 @@ impl Facts {
         };
         let left = headroom
             .full_at
-            .min(headroom.exhausted_at)
+            .min(headroom.ceiling)
             .saturating_sub(self.used);
         self.used + requested <= headroom.scarce_at
             || (self.used + requested <= self.limit && self.is_within_limit(requested))
