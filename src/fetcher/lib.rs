@@ -54,6 +54,8 @@ struct Settings {
     broker_epoch: Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
     throttle: Arc<Throttle>,
     problems: Problems,
+    /// Whether `replica.selector.class` sends consumers to followers.
+    serves_consumers: bool,
     wait_max: Duration,
     request_timeout: Duration,
     bytes_min: i32,
@@ -126,6 +128,7 @@ pub fn start_reporting(
         broker_epoch,
         throttle,
         problems: problems.clone(),
+        serves_consumers: config.broker.reads_nearby,
         wait_max: replica.fetch_wait_max,
         request_timeout: replica.request_timeout,
         bytes_min: wire(replica.fetch_size_min),

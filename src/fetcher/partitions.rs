@@ -186,6 +186,12 @@ pub struct Partitions {
     /// Whether the current answer belongs to a `Purpose::Hurry` fetch. Such an answer repeats old
     /// positions and has hardly any records.
     is_hurried: bool,
+    /// The partitions that will have a new position when their flush ends.
+    flushing: BTreeSet<ReplicaKey>,
+    /// Whether the latest records were for a partition with `flush.on.ack`.
+    receives_durable_records: bool,
+    /// The bytes of the records that have arrived since the last fetch was built.
+    unconfirmed_bytes: u64,
 }
 
 impl Default for Partitions {
@@ -203,6 +209,9 @@ impl Default for Partitions {
             unaligned: BTreeMap::new(),
             omitted: BTreeMap::new(),
             is_hurried: false,
+            flushing: BTreeSet::new(),
+            receives_durable_records: false,
+            unconfirmed_bytes: 0,
         }
     }
 }
@@ -237,6 +246,7 @@ impl Partitions {
     pub fn stop(&mut self, key: ReplicaKey) {
         self.set_timer(key, None);
         self.all.remove(&key);
+        self.flushing.remove(&key);
         self.throttled.remove(&key);
         self.healing.remove(&key);
         self.unaligned.remove(&key);
@@ -272,6 +282,7 @@ impl Partitions {
     }
 
     fn examine(&mut self, now: MonoMillis, key: ReplicaKey) {
+        self.flushing.remove(&key);
         let Some(followed) = self.all.get_mut(&key).filter(|it| !it.is_paused) else {
             return;
         };
@@ -309,6 +320,9 @@ impl Partitions {
         };
         followed.stream = Some(stream);
         self.set_timer(key, None);
+        if is_flushing {
+            self.flushing.insert(key);
+        }
         if !is_flushing
             || self
                 .session
@@ -386,6 +400,18 @@ impl Partitions {
         !self.throttled.is_empty() || !self.healing.is_empty()
     }
 
+    pub(super) fn is_flushing(&self) -> bool {
+        !self.flushing.is_empty()
+    }
+
+    pub(super) fn receives_durable_records(&self) -> bool {
+        self.receives_durable_records
+    }
+
+    pub(super) fn unconfirmed_bytes(&self) -> u64 {
+        self.unconfirmed_bytes
+    }
+
     pub(super) fn is_pipelined(&self) -> bool {
         self.is_pipelined
     }
@@ -396,6 +422,7 @@ impl Partitions {
 
     /// Builds the next fetch.
     pub fn ask(&mut self) -> Ask {
+        self.unconfirmed_bytes = 0;
         let mut ask = self.session.ask();
         // A partition that a full fetch omits and that has no timer is busy. It will be ready soon,
         // so the leader should hold this fetch only briefly.
@@ -475,12 +502,16 @@ impl Partitions {
         answer: Option<Answer>,
     ) {
         self.omitted.remove(&key);
+        let records = records_of(data);
+        self.unconfirmed_bytes += records.len() as u64;
         let (requested, Some(followed)) =
             (self.answered_position(key, data), self.all.get_mut(&key))
         else {
             return;
         };
-        let records = records_of(data);
+        if !records.is_empty() {
+            self.receives_durable_records = followed.replica.flushes_on_ack();
+        }
         if !followed.has_caught_up && limit.covers(key) {
             limit.throttle.passed(now, records.len() as u64);
             self.throttled.insert(key);

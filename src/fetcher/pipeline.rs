@@ -4,6 +4,10 @@
 //! Each fetch acknowledges the follower's records, and allows the leader to send one more answer. A
 //! leader that runs an older release or keeps no session gets one fetch at a time. Nothing here
 //! does I/O, so the simulator runs this code unchanged.
+//!
+//! With `flush.on.ack`, a follower can acknowledge records only after their flush, but needs a fetch
+//! at the leader during that flush. It therefore keeps one *spare* fetch waiting there. Without it,
+//! each record would cost a second fetch and an empty answer.
 
 use std::collections::VecDeque;
 
@@ -42,33 +46,55 @@ pub struct Pipeline {
     pending: VecDeque<Ask>,
     /// The number of fetches in the last grant.
     granted_count: u32,
+    /// The number of bytes in the last grant.
+    granted_bytes: u32,
     /// Whether records have arrived since the last fetch was sent. They count against the leader's
     /// window until the next fetch confirms them.
     must_confirm: bool,
     /// Whether the last answer was to an incremental fetch. Until then, the leader looks at every
     /// partition for each fetch.
     is_settled: bool,
+    /// Whether consumers may read from this follower. It then keeps no spare fetch, because the
+    /// empty answer brings them the new high watermark.
+    serves_consumers: bool,
 }
 
 impl Pipeline {
+    pub(super) fn new(serves_consumers: bool) -> Self {
+        Self {
+            serves_consumers,
+            ..Self::default()
+        }
+    }
+
     /// Decides the next step. Call [`Partitions::look`] first.
     pub fn step(&mut self, partitions: &mut Partitions, window: Window) -> Step {
-        let window = if partitions.is_throttled() || !self.is_settled {
+        let is_cautious = partitions.is_throttled() || !self.is_settled;
+        let window = if is_cautious {
             Window::ONE_ANSWER
         } else {
             window
         };
+        let has_spare =
+            partitions.receives_durable_records() && !is_cautious && !self.serves_consumers;
+        let fetch_count = (window.fetch_count + u32::from(has_spare)).min(FETCH_COUNT_MAX);
         let in_flight = u32::try_from(self.pending.len()).unwrap_or(u32::MAX);
         let has_news = partitions.has_new_position();
+        // The fetch that acknowledges a running flush will replace the spare one. It can confirm
+        // the records too, unless they fill much of the leader's window.
+        let awaits_flush = has_spare && partitions.is_flushing() && !has_news;
+        if awaits_flush && partitions.unconfirmed_bytes() < u64::from(self.granted_bytes / 2) {
+            self.must_confirm = false;
+        }
         // Report a smaller window at once. Otherwise the leader would hold each surplus fetch for
         // its full wait time, and hear nothing from this follower meanwhile.
-        let has_shrunk = window.fetch_count < self.granted_count && in_flight < 2 * FETCH_COUNT_MAX;
+        let has_shrunk = fetch_count < self.granted_count && in_flight < 2 * FETCH_COUNT_MAX;
         // A new position that no answer has caused, for example after a flush, is sent even if the
         // window is full.
-        let is_due = in_flight < window.fetch_count
+        let is_due = in_flight + u32::from(awaits_flush) < fetch_count
             || self.must_confirm
             || has_shrunk
-            || (has_news && in_flight < 2 * self.granted_count);
+            || (has_news && in_flight < self.granted_count + window.fetch_count);
         let ask = match self.pending.back() {
             _ if !partitions.is_ready() => return Step::Wait,
             None => partitions.ask(),
@@ -89,13 +115,14 @@ impl Pipeline {
             forgotten: Vec::new(),
             ..ask
         });
-        let Window { fetch_count, bytes } = window;
-        (self.granted_count, self.must_confirm) = (fetch_count, false);
+        self.granted_count = fetch_count;
+        self.granted_bytes = window.bytes;
+        self.must_confirm = false;
         Step::Send(
             ask,
             Grant {
                 fetch_count,
-                bytes,
+                bytes: window.bytes,
                 in_flight,
             },
         )

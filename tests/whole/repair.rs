@@ -76,13 +76,21 @@ pub(crate) fn until_in_sync(lab: &Lab, replicas: &[i32]) -> i32 {
 }
 
 pub(crate) fn create(lab: &Lab, replicas: &[i32], settings: &[(&str, &str)]) {
+    create_named(lab, "t", replicas, settings);
+    let mut sorted = replicas.to_vec();
+    sorted.sort_unstable();
+    until_in_sync(lab, &sorted);
+}
+
+/// Creates a topic with one partition on these brokers, and does not wait for them.
+pub(crate) fn create_named(lab: &Lab, topic: &str, replicas: &[i32], settings: &[(&str, &str)]) {
     let configs = settings.iter().map(|(name, value)| CreatableTopicConfig {
         name: (*name).into(),
         value: Some((*value).into()),
     });
     let request = CreateTopicsRequest {
         topics: vec![CreatableTopic {
-            name: "t".into(),
+            name: topic.into(),
             num_partitions: -1,
             replication_factor: -1,
             assignments: vec![CreatableReplicaAssignment {
@@ -100,9 +108,6 @@ pub(crate) fn create(lab: &Lab, replicas: &[i32], settings: &[(&str, &str)]) {
             .call(7, &request, |response| response.topics[0].error_code);
         code == ErrorCode::None
     });
-    let mut sorted = replicas.to_vec();
-    sorted.sort_unstable();
-    until_in_sync(lab, &sorted);
 }
 
 /// Creates the topic with [`RECORDS`] records. Each value starts with the record's offset.
