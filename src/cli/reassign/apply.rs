@@ -48,6 +48,10 @@ pub(crate) struct Moving {
     /// would have fewer replicas than min.insync.replicas, or leave a rack that is down
     #[arg(long)]
     pub(crate) force: bool,
+    /// Whether the command is about to change `min.insync.replicas`, so that the present value is
+    /// no obstacle.
+    #[arg(skip)]
+    pub(crate) changes_minimum: bool,
 }
 
 /// Kafka's error code and the reason for each refused partition.
@@ -112,17 +116,19 @@ impl Moving {
         for warning in weakening::of_moves(layout, targets) {
             say(&format!("warning: {warning}"));
         }
-        let refusals =
-            check::obstacles(layout, targets)
-                .into_iter()
-                .filter_map(|(name, obstacle)| {
-                    let reason = match (obstacle.can_be_forced(), self.force) {
-                        (true, true) => return None,
-                        (true, false) => format!("{obstacle} (--force moves it anyway)"),
-                        (false, _) => obstacle.to_string(),
-                    };
-                    Some((name, (obstacle.code(), reason)))
-                });
+        let refusals = check::obstacles(layout, targets)
+            .into_iter()
+            .filter(|(_, obstacle)| {
+                !(self.changes_minimum && matches!(obstacle, check::Obstacle::BelowMinimum { .. }))
+            })
+            .filter_map(|(name, obstacle)| {
+                let reason = match (obstacle.can_be_forced(), self.force) {
+                    (true, true) => return None,
+                    (true, false) => format!("{obstacle} (--force moves it anyway)"),
+                    (false, _) => obstacle.to_string(),
+                };
+                Some((name, (obstacle.code(), reason)))
+            });
         refusals.collect_tree()
     }
 

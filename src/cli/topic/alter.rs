@@ -88,7 +88,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         && (!changes.is_empty() || options.partitions.is_some())
     {
         let mut moving = options.moving.clone();
-        moving.force |= changes
+        moving.changes_minimum = changes
             .iter()
             .any(|change| change.name == "min.insync.replicas");
         for (topic, (_, refusal)) in

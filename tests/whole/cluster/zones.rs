@@ -140,6 +140,13 @@ fn a_decommission_and_a_new_factor_wait_for_a_rack_that_is_only_down() {
     lab.until_live(&[1, 2, 3, 4]);
     lab.try_run("topic alter t --replication-factor 4", "")
         .assert_failed(&["start or decommission broker 5"]);
+    lab.try_run("topic alter t -r 4 --set min.insync.replicas=3", "")
+        .assert_failed(&["start or decommission broker 5"]);
+    let minimum = lab.run("topic config get t min.insync.replicas", "");
+    assert!(
+        !minimum.contains('3'),
+        "the refused command has set {minimum}"
+    );
     assert_has(
         &lab.try_run("broker decommission 3 --yes", "").stderr(),
         "start or decommission broker 5",
