@@ -49,7 +49,7 @@ pub(super) enum Command {
     Upgrade(UpgradeOptions),
     /// Lower the cluster's feature level before you return to an older release
     Downgrade(downgrade::Options),
-    /// Refuse all changes by clients, until the cluster is made writable or becomes a standby
+    /// Refuse new changes by clients, until the cluster is made writable or becomes a standby
     ReadOnly(read_only::Options),
     /// Let clients change a cluster that was made read-only
     Writable(read_only::WritableOptions),
