@@ -79,16 +79,16 @@ class Partitions:
     def __len__(self) -> int:
         return sum(map(len, self.ends.values()))
 
-    def create(self, count: int) -> str:
+    def create(self, count: int, config: Sequence[str] = ()) -> str:
         """Creates a topic, and waits until all its replicas are in sync."""
-        topic = self.server.create(count)
+        topic = self.server.create(count, config)
         self.ends[topic] = [0] * count
         self.wait_in_sync([topic])
         return topic
 
-    def written(self, count: int) -> str:
+    def written(self, count: int, config: Sequence[str] = ()) -> str:
         """Creates a topic with a record in each partition."""
-        topic = self.create(count)
+        topic = self.create(count, config)
         self.write(topic, range(count))
         self.wait_in_sync([topic])
         return topic

@@ -26,6 +26,7 @@ PEAK = "MiB at most"
 P99_MS_MAX = 50
 
 SERVICES = "production: services"
+DURABLE = f"{SERVICES}, flush on ack"
 LOGINS = f"{SERVICES}, logins and ACLs"
 JAVA = f"{LOGINS}, Java"
 HIGHEST_RATE = f"production: highest rate with p99 below {P99_MS_MAX} ms"
@@ -67,8 +68,11 @@ class Production(Rows):
     def wants_bulk(self) -> bool:
         return self.server.nodes == 1 and any(map(self.wants, BULK_ROWS))
 
+    def wants_durable(self) -> bool:
+        return self.server.nodes > 1 and self.wants(DURABLE)
+
     def run(self) -> None:
-        if not self.wants_bulk() and not any(map(self.wants, SMALL_ROWS)):
+        if not self.wants_bulk() and not self.wants_durable() and not any(map(self.wants, SMALL_ROWS)):
             return
         setup("librdkafka-tls")
         with secured(self.server) as site:
@@ -92,9 +96,13 @@ class Production(Rows):
             java = ["java", "-Xmx1G", "-cp", f"{TOOLS}:{WORK}/java/libs/*", "Services", site.addresses(LOGIN)]
             with self.clients(java, site.java_login()) as load:
                 self.fixed_rate(JAVA, load)
+        # This row is the last, because a durable topic makes the commits of all groups wait for the disk.
+        if self.wants_durable():
+            with self.clients([TOOLS / "services", site.addresses(TLS)], site.librdkafka_settings(TLS), [self.server.durable]) as load:
+                self.fixed_rate(DURABLE, load)
 
     @contextmanager
-    def clients(self, probe: Sequence[object], settings: Sequence[str]) -> Iterator[Load]:
+    def clients(self, probe: Sequence[object], settings: Sequence[str], config: Sequence[str] = ()) -> Iterator[Load]:
         """Connects producers and groups to a new topic."""
         def load(rate: int, seconds: float) -> Round:
             assert process.stdin and process.stdout
@@ -107,7 +115,7 @@ class Production(Rows):
             check(len(latencies) == count * GROUPS, f"the groups read {len(latencies)} records instead of {count * GROUPS}")
             return Round(cpu * 1e6 / count, latencies)
 
-        command = [str(word) for word in (*probe, self.server.create(PARTITIONS), PRODUCERS, GROUPS, *settings)]
+        command = [str(word) for word in (*probe, self.server.create(PARTITIONS, config), PRODUCERS, GROUPS, *settings)]
         with (open(self.server.home / "clients.log", "w") as log,
               subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True) as process):
             try:

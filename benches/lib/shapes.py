@@ -21,6 +21,7 @@ CPU_RECORD, SWITCHES, ACK, AT_REST, P99 = "CPU ms/record", "context switches/rec
 IDLE, READERS = 3000 if IS_FULL else 300, 200
 
 ALONE = "shape: one record"
+FLUSHED = f"{ALONE}, flush on ack"
 BESIDE_IDLE = f"{ALONE}, {IDLE} idle partitions"
 ONE_READER = f"{ALONE}, 1 reader"
 MANY_READERS = f"{ALONE}, {READERS} readers"
@@ -30,7 +31,7 @@ LIBRDKAFKA = f"{ALONE}, librdkafka reads {IDLE} idle partitions"
 DURABLE = {1: ("shape: page cache, 1 partition", "shape: flush on ack, 1 partition"),
            100: ("shape: page cache, 100 partitions", "shape: flush on ack, 100 partitions")}
 #: The rows by the number of nodes.
-ROWS = {1: [ALONE, ONE_READER, MANY_READERS, SESSION, LIBRDKAFKA], 3: [ALONE, *DURABLE[1], *DURABLE[100], BESIDE_IDLE]}
+ROWS = {1: [ALONE, ONE_READER, MANY_READERS, SESSION, LIBRDKAFKA], 3: [ALONE, FLUSHED, *DURABLE[1], *DURABLE[100], BESIDE_IDLE]}
 
 Reading = Callable[[Partitions, str], AbstractContextManager[readers.Receive]]
 
@@ -59,6 +60,7 @@ class Shapes(Rows):
             self.one_record(LIBRDKAFKA, 100, readers.librdkafka, reads_idle=True)
         else:
             self.one_record(ALONE, 200)
+            self.one_record(FLUSHED, 200)
             for partitions, (cached, flushed) in DURABLE.items():
                 self.stream(cached, partitions)
                 self.stream(flushed, partitions, self.server.durable)
@@ -79,11 +81,16 @@ class Shapes(Rows):
     def wide(self) -> str:
         return self.partitions.written(1 + IDLE)
 
+    @cached_property
+    def durable(self) -> str:
+        return self.partitions.written(1, [self.server.durable])
+
     def one_record(self, row: str, rate: int, reading: Reading = lambda *_: nullcontext(lambda: None), reads_idle: bool = False) -> None:
         """The next record is sent only when the last one is acknowledged and every reader has it."""
         if not self.wants(row):
             return
-        server, topic = self.server, self.wide if reads_idle else self.narrow
+        server = self.server
+        topic = self.durable if row == FLUSHED else self.wide if reads_idle else self.narrow
         with reading(self.partitions, topic) as receive:
             trickle = partial(self.partitions.trickle, [(topic, 0)], then=receive)
             trickle(2000, (5 if isinstance(server, Kafka) else 1) * self.scale)
