@@ -21,6 +21,7 @@ pub mod reader;
 pub mod records;
 pub mod relay;
 pub mod versioned;
+pub mod wording;
 pub mod writer;
 
 pub use uuid::Uuid;

@@ -53,6 +53,7 @@ use ottla_wire::messages::produce::{
 };
 use ottla_wire::reader::DecodeError;
 use ottla_wire::records::{Records, range_within};
+use ottla_wire::wording;
 
 use crate::ToErrorCode as _;
 use crate::authorize::{Operation, Resource, authorize, find_allowed_topic};
@@ -596,9 +597,6 @@ fn finish_request(cx: &Context, resolved: &ResolvedRequest, wait: &PendingResult
                     let start = remote.visible_start(key.topic, key.partition, done.log_start);
                     success_response(batch.partition, &done, start.get())
                 }
-                Err(error @ RequestError::NotLeaderBeforeAppend) => {
-                    partition_error_response(batch.partition, error.code())
-                }
                 Err(error) => batch_error_response(batch.partition, &error),
             },
         };
@@ -643,9 +641,6 @@ fn success_response(
 
 /// Builds the error response for a batch that failed validation, or whose append failed or timed
 /// out.
-///
-/// This response always has an error message. The HTTP listener relies on that: it takes
-/// `NOT_LEADER_OR_FOLLOWER` without a message to mean that the batch was certainly not appended.
 fn batch_error_response(index: i32, error: &RequestError) -> PartitionProduceResponse<'static> {
     let record_errors = match error {
         RequestError::Prepare(PrepareError::Invalid(
@@ -661,9 +656,10 @@ fn batch_error_response(index: i32, error: &RequestError) -> PartitionProduceRes
             "produce failed unexpectedly"
         );
     }
+    let is_before_append = matches!(error, RequestError::NotLeaderBeforeAppend);
     PartitionProduceResponse {
         record_errors,
-        error_message: Some(Cow::Owned(error.to_string())),
+        error_message: wording::batch_error_message(error, is_before_append).map(Cow::Owned),
         ..partition_error_response(index, error_code)
     }
 }

@@ -11,6 +11,7 @@ use ottla_replica::{Replica, ReplicaKey};
 use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
+use ottla_wire::wording;
 
 use super::log;
 use crate::Broker;
@@ -84,11 +85,6 @@ pub(super) fn check_overdue_download(
         forget_cache_misses(broker, group, key);
         return None;
     }
-    // Keep the first words of this message unchanged: `ottla consume --queue` matches them.
-    Some(format!(
-        "The object store has not delivered offset {} of {}-{}, so the records of that partition wait. `ottla remote status` may say why.",
-        wait.offset,
-        replica.topic(),
-        key.partition.get()
-    ))
+    let partition = key.partition.get();
+    Some(wording::overdue_download(replica.topic(), partition, wait.offset))
 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{Client, ClientError, Metadata, RETRY_BACKOFF, Topics};
 use ottla_wire::error_code::ErrorCode;
+use ottla_wire::wording::is_overdue_download;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::membership::Membership;
@@ -43,9 +44,6 @@ const UNREPORTED_WAIT: Duration = Duration::from_secs(10);
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// How often an idle member without `--exit` checks whether a problem is blocking its records.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
-/// The prefix of a leader's report of an overdue download. That problem may be transient, so
-/// `--exit` waits for the timeout.
-const SLOW_STORE: &str = "The object store";
 
 /// Tracks the messages that the command has already printed about rounds without records.
 struct Idleness {
@@ -331,7 +329,8 @@ impl Worker<'_> {
         // Such records count as waiting, but no member receives them.
         let problem = partitions.values().find_map(|one| one.problem.clone());
         if let Some(problem) = &problem {
-            if exits && (!problem.starts_with(SLOW_STORE) || idle_for >= self.client.timeout()) {
+            let may_end = is_overdue_download(problem) && idle_for < self.client.timeout();
+            if exits && !may_end {
                 bail!("group {group} cannot finish its records: {problem}");
             }
             if idleness.problem.as_ref() != Some(problem) {

@@ -12,6 +12,7 @@ use ottla_storage::Offset;
 use super::refusal::{Code, Refusal};
 use crate::metadata::mirror::ReadOnly;
 use crate::wire::error_code::ErrorCode;
+use crate::wire::wording;
 
 /// A request waits this long for a leader, for enough replicas or for the registry.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
@@ -26,8 +27,6 @@ pub(super) enum Attempt {
     Answered {
         code: ErrorCode,
         base_offset: Option<Offset>,
-        /// A broker gives a message with every error of a batch that it may have appended
-        /// (docs/formats/relay.md).
         message: Option<String>,
     },
 }
@@ -60,9 +59,7 @@ impl Attempt {
             } => return Verdict::Written(offset),
             Self::Answered { code, message, .. } => (code, message),
         };
-        // A leader that is replaced also answers NOT_LEADER_OR_FOLLOWER for the batches that it has
-        // appended.
-        let may_be_appended = message.is_some();
+        let may_be_appended = wording::may_be_appended(message.as_deref());
         let reason = match message {
             Some(message) => format!("{message} ({})", code.name()),
             None => Said(code).to_string(),
