@@ -11,6 +11,7 @@ use ottla_wire::error_code::ErrorCode;
 use tokio::time::Instant;
 
 use crate::output::joined;
+use crate::patience::is_temporary;
 use crate::say;
 
 /// How long a listing waits for a coordinator that is loading, or for the successor of one that has
@@ -40,7 +41,7 @@ pub(crate) async fn list<T>(
         let mut answers = Vec::new();
         for &broker in metadata.brokers.keys() {
             match query(client, broker).await {
-                Err(error) if !may_pass(&error) => {
+                Err(error) if !is_temporary(&error) => {
                     last_round.take();
                     return Err(error);
                 }
@@ -119,9 +120,4 @@ async fn absent(client: &mut Client, topic: &str) -> Result<BTreeSet<i32>, Clien
         ));
     }
     Ok(brokers)
-}
-
-fn may_pass(error: &ClientError) -> bool {
-    error.is_transient()
-        || matches!(error, ClientError::Refused { code, .. } if code.is_retriable())
 }

@@ -30,15 +30,18 @@ impl Patience {
 }
 
 /// Whether a later attempt may succeed although the user changes nothing.
-pub(super) fn may_pass(error: &anyhow::Error) -> bool {
-    match error.downcast_ref() {
-        Some(
-            ClientError::Refused { code, .. }
-            | ClientError::Told { code, .. }
-            | ClientError::Partition { code, .. },
-        ) => code.is_retriable(),
-        other => other.is_some_and(ClientError::is_transient),
+pub(super) fn is_temporary(error: &ClientError) -> bool {
+    match error {
+        ClientError::Refused { code, .. }
+        | ClientError::Told { code, .. }
+        | ClientError::Partition { code, .. } => code.is_retriable(),
+        other => other.is_transient(),
     }
+}
+
+/// Whether a command has failed with an error of the client that [`is_temporary`].
+pub(super) fn may_pass(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(is_temporary)
 }
 
 #[cfg(test)]
