@@ -1,6 +1,25 @@
-//! The only reader of the clocks.
+//! Reads the clocks, and holds how far the system's calendar is trusted (decision 0045).
 //!
-//! Cores take time as an argument; drivers read it here, once per turn, and pass it on.
+//! Pure code takes the time as an argument, and its driver reads it here once per turn. Timeouts and
+//! measurements may use Tokio's `Instant` instead. Only this module reads the calendar.
+//!
+//! # States of trust
+//!
+//! [`wall`] stamps things, and is the later time when in doubt. [`expiry`] deletes things, and is
+//! never later than [`wall`] or the last confirmation. A node's checkups choose the state. The
+//! *believed* time is the last accepted one, counted forward on the monotonic clock.
+//!
+//! | State | Set by | `wall` | `expiry` |
+//! |---|---|---|---|
+//! | Unchecked: a command, or any process without a node | | The system's time | The same |
+//! | A node has started, and has no earlier run or comparison to go by | [`distrust`] | The system's time | Zero |
+//! | Confirmed | [`believe`], [`confirm`] | The system's time | The same |
+//! | No other node answers, or a single node was off for long | [`believe`], [`confirm`] | The system's time | The last confirmed time, counted forward |
+//! | The clock has jumped | [`believe`], [`confirm`] | The later of the system's and the believed time | The earlier of them |
+//! | Disputed without a majority | [`dispute`], [`confirm`] | As above, and [`latest`] includes the other nodes | The earliest node's time |
+//! | Overruled by a majority | [`believe`], [`confirm`] | The majority's time | The earlier of that and the system's |
+//!
+//! A confirmation reaches only a few seconds ahead, so nothing more expires if the checkups stop.
 
 mod jumps;
 
