@@ -176,7 +176,7 @@ impl Leader {
     /// Sends fetches and processes their answers, until the connection has to be closed.
     async fn fetch(&mut self, connection: &PeerConnection) -> Result<(), ExchangeError> {
         let settings = self.settings.clone();
-        let mut pipeline = Pipeline::new(settings.serves_consumers);
+        let mut pipeline = Pipeline::new(settings.allows_spare_fetch);
         let mut heard_at = clock::mono();
         let mut heard_bytes = connection.received_bytes();
         let mut pending: VecDeque<(Duration, Awaited)> = VecDeque::new();

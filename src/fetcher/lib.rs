@@ -54,8 +54,7 @@ struct Settings {
     broker_epoch: Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
     throttle: Arc<Throttle>,
     problems: Problems,
-    /// Whether `replica.selector.class` sends consumers to followers.
-    serves_consumers: bool,
+    allows_spare_fetch: bool,
     wait_max: Duration,
     request_timeout: Duration,
     bytes_min: i32,
@@ -128,7 +127,7 @@ pub fn start_reporting(
         broker_epoch,
         throttle,
         problems: problems.clone(),
-        serves_consumers: config.broker.reads_nearby,
+        allows_spare_fetch: pipeline::allows_spare(replica, config.broker.reads_nearby),
         wait_max: replica.fetch_wait_max,
         request_timeout: replica.request_timeout,
         bytes_min: wire(replica.fetch_size_min),

@@ -11,6 +11,7 @@
 
 use std::collections::VecDeque;
 
+use ottla_config::ReplicaConfig;
 use ottla_replica::grant::Grant;
 
 use super::partitions::Partitions;
@@ -54,15 +55,25 @@ pub struct Pipeline {
     /// Whether the last answer was to an incremental fetch. Until then, the leader looks at every
     /// partition for each fetch.
     is_settled: bool,
-    /// Whether consumers may read from this follower. It then keeps no spare fetch, because the
-    /// empty answer brings them the new high watermark.
-    serves_consumers: bool,
+    /// Set if the node's settings rule out a spare fetch. See [`allows_spare`].
+    is_spare_ruled_out: bool,
+}
+
+/// Whether a follower with these settings may keep a spare fetch. It may not if something depends on
+/// the fetch or the answer that the spare one saves:
+///
+/// - If consumers read from followers (`reads_nearby`), that answer brings the high watermark.
+/// - With `replica.fetch.min.bytes`, it brings the records below that minimum.
+/// - With a spare, the leader may hear nothing for two waits, which must not count as a lag.
+pub(super) fn allows_spare(replica: &ReplicaConfig, reads_nearby: bool) -> bool {
+    let longest_silence = replica.fetch_wait_max.saturating_mul(2);
+    !reads_nearby && replica.fetch_size_min <= 1 && longest_silence < replica.lag_max
 }
 
 impl Pipeline {
-    pub(super) fn new(serves_consumers: bool) -> Self {
+    pub(super) fn new(allows_spare: bool) -> Self {
         Self {
-            serves_consumers,
+            is_spare_ruled_out: !allows_spare,
             ..Self::default()
         }
     }
@@ -75,9 +86,11 @@ impl Pipeline {
         } else {
             window
         };
-        let has_spare =
-            partitions.receives_durable_records() && !is_cautious && !self.serves_consumers;
-        let fetch_count = (window.fetch_count + u32::from(has_spare)).min(FETCH_COUNT_MAX);
+        let has_spare = partitions.receives_durable_records()
+            && !is_cautious
+            && !self.is_spare_ruled_out
+            && window.fetch_count < FETCH_COUNT_MAX;
+        let fetch_count = window.fetch_count + u32::from(has_spare);
         let in_flight = u32::try_from(self.pending.len()).unwrap_or(u32::MAX);
         let has_news = partitions.has_new_position();
         // The fetch that acknowledges a running flush will replace the spare one. It can confirm
@@ -160,5 +173,39 @@ impl Pipeline {
         // The leader refuses a waiting fetch when a `Hurry` fetch replaces it. Nothing is lost,
         // because the answer to the `Hurry` fetch covers the same partitions.
         next.purpose == Purpose::Hurry
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn settings_that_need_the_second_fetch_rule_out_the_spare_one() {
+        for (wait_ms, fetch_size_min, reads_nearby, is_allowed) in [
+            (500, 1, false, true),
+            (500, 0, false, true),
+            (500, 1, true, false),
+            (500, 2, false, false),
+            (14_999, 1, false, true),
+            (15_000, 1, false, false),
+        ] {
+            let replica = ReplicaConfig {
+                lag_max: Duration::from_secs(30),
+                fetch_size_max: 1 << 20,
+                fetch_response_size_max: 10 << 20,
+                fetch_size_min,
+                fetch_wait_max: Duration::from_millis(wait_ms),
+                fetcher_count: 1,
+                request_timeout: Duration::from_secs(30),
+            };
+            assert_eq!(
+                allows_spare(&replica, reads_nearby),
+                is_allowed,
+                "{replica:?}"
+            );
+        }
     }
 }

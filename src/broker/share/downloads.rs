@@ -86,5 +86,9 @@ pub(super) fn check_overdue_download(
         return None;
     }
     let partition = key.partition.get();
-    Some(wording::overdue_download(replica.topic(), partition, wait.offset))
+    Some(wording::overdue_download(
+        replica.topic(),
+        partition,
+        wait.offset,
+    ))
 }

@@ -48,13 +48,14 @@ fn a_new_topic_does_not_wait_behind_a_parked_fetch() {
     }
 }
 
-/// Three nodes whose followers' fetches wait for ten minutes, so that no timeout hides a missing
-/// fetch. Node 1 leads the topics `durable` and `cached`.
-fn durable_and_cached_topics() -> Lab {
-    let mut lab = Lab::three();
+/// Starts the nodes with fetches that wait for ten minutes, so that no timeout hides a missing fetch.
+/// Node 1 leads the topics `durable` and `cached`.
+fn with_two_topics(mut lab: Lab) -> Lab {
     let settings = [
         "replica.fetch.wait.max.ms=600000",
-        "replica.lag.time.max.ms=900000",
+        "replica.lag.time.max.ms=1800000",
+        "log.dir.stall.ms=20000",
+        "message.max.bytes=2000000",
     ];
     lab.listen("PLAINTEXT", &settings);
     lab.until_live(&IDS);
@@ -76,7 +77,7 @@ fn answered_fetches(lab: &Lab) -> usize {
 #[test]
 fn a_durable_record_costs_each_follower_one_fetch() {
     const RECORDS: usize = 200;
-    let lab = durable_and_cached_topics();
+    let lab = with_two_topics(Lab::three());
     let mut client = lab.connect(1);
     let before = answered_fetches(&lab);
     for _ in 0..RECORDS {
@@ -88,19 +89,23 @@ fn a_durable_record_costs_each_follower_one_fetch() {
     assert!(fetches < 3 * RECORDS, "{fetches}");
 }
 
-/// The large batches nearly fill the leader's window, so the followers must confirm them.
+/// The large batch fills the leader's window, so the follower must confirm it before its flush ends.
 #[test]
-fn no_mix_of_durable_and_cached_writes_waits_for_a_fetch_to_time_out() {
-    let lab = durable_and_cached_topics();
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
+fn a_follower_whose_flush_hangs_still_fetches_other_partitions() {
+    let lab = with_two_topics(Lab::three().with_machines());
     let mut client = lab.connect(1);
-    let small = batch(&["x"]);
-    let large = batch(&[&"x".repeat(900_000)]);
-    let writes = [("durable", &small), ("durable", &large), ("cached", &small)];
-    for (first, first_batch) in writes {
-        for (second, second_batch) in writes {
-            for (topic, records) in [(first, first_batch), (second, second_batch)] {
-                assert_eq!(produce(&mut client, topic, -1, records).0, ErrorCode::None);
-            }
-        }
+    let mut write = |topic, acks, size| {
+        let (code, _) = produce(&mut client, topic, acks, &batch(&[&"x".repeat(size)]));
+        assert_eq!(code, ErrorCode::None, "{size} bytes for {topic}");
+    };
+    for size in [1, 1_500_000] {
+        write("durable", -1, 1);
+        lab.set_machine(2, "hangs", 1);
+        write("durable", 1, size);
+        // The first write may share an answer with the durable batch.
+        write("cached", -1, 1);
+        write("cached", -1, 1);
+        lab.set_machine(2, "hangs", 0);
     }
 }
