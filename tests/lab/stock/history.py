@@ -83,6 +83,8 @@ class History:
     calm_since: float | None = None
     #: What `read_committed` shows at the end, in the order of each partition.
     stored: list[Stored] = field(default_factory=list)
+    #: The records that only `read_uncommitted` shows.
+    aborted: list[Stored] = field(default_factory=list)
     #: The partitions that `read_committed` could not read to their end.
     unreadable: list[tuple[str, int]] = field(default_factory=list)
     #: How often a partition of the archive was found on another node than before.

@@ -47,10 +47,10 @@ def of_kafkajs(violation: Violation, producer: Producer, history: History) -> st
 
 
 def was_taken_for_a_retry(record: Record, producer: Producer, history: History) -> bool:
-    """Whether the record was acknowledged with the offset of another record of the same producer."""
+    """Whether the record was acknowledged with the offset of another record of the same producer, which may have been aborted."""
     values = {one.value for one in producer.records}
     place = (record.topic, record.partition, record.offset)
-    return any((one.topic, one.partition, one.offset) == place and one.value in values for one in history.stored)
+    return any((one.topic, one.partition, one.offset) == place and one.value in values for one in [*history.stored, *history.aborted])
 
 
 def may_have_met_a_fault(producer: Producer, history: History) -> bool:

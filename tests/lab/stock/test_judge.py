@@ -173,6 +173,17 @@ class KafkaJs(ValidRun):
         self.writer.started_at = 31
         self.assert_broken("lost", "duplicate")
 
+    def test_a_transaction_may_be_torn_only_by_the_sequence_of_its_own_aborted_record(self) -> None:
+        bank = self.history.producers[1]
+        failed = Record("credits", 0, "failed", sent_at=0.1, answered_at=0.9, error="not the leader")
+        bank.records = [failed, *bank.records]
+        self.logs["credits"] = []
+        self.assert_broken("torn-transaction")
+        self.history.aborted = [Stored("credits", 0, 0, "of another producer")]
+        self.assert_broken("torn-transaction")
+        self.history.aborted = [Stored("credits", 0, 0, "failed")]
+        self.assert_no_problem()
+
 
 class Draw(unittest.TestCase):
     def test_four_seeds_cover_all_libraries(self) -> None:

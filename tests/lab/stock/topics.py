@@ -11,7 +11,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from lab import calls, wire
 from lab.proof import PATIENCE, wait_for
-from lab.stock.draw import ARCHIVE, BUSY, PARTITIONS, TOPICS, Plan
+from lab.stock.draw import ACCOUNTS, ARCHIVE, BUSY, PARTITIONS, TOPICS, Plan
 from lab.stock.history import Stored
 
 ALL_PARTITIONS = list(itertools.product(TOPICS, range(PARTITIONS)))
@@ -106,13 +106,24 @@ def high_watermarks(consumer: Consumer, partitions: list[tuple[str, int]]) -> di
 
 def read_committed(bootstrap: str, topics: list[str] = TOPICS) -> tuple[list[Stored], list[tuple[str, int]]]:
     """Returns all committed records, and the partitions whose high watermark the reader did not reach."""
+    return read(bootstrap, topics, "read_committed")
+
+
+def read_aborted(bootstrap: str, committed: list[Stored]) -> list[Stored]:
+    """Returns the records of the transactions' topics that are in the logs, but not among `committed`."""
+    written, _ = read(bootstrap, ACCOUNTS, "read_uncommitted")
+    visible = set(committed)
+    return [one for one in written if one not in visible]
+
+
+def read(bootstrap: str, topics: list[str], isolation: str) -> tuple[list[Stored], list[tuple[str, int]]]:
     partitions = list(itertools.product(topics, range(PARTITIONS)))
     with reader(bootstrap, "read_uncommitted") as consumer:
         ends = wait_for("the leaders give their high watermarks", lambda: high_watermarks(consumer, partitions))
     stored = []
     unread = set(partitions)
     until = time.monotonic() + READ_WITHIN_S
-    with reader(bootstrap, "read_committed") as consumer:
+    with reader(bootstrap, isolation) as consumer:
         consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for topic, partition in partitions])
         while unread and time.monotonic() < until:
             message = consumer.poll(1)
