@@ -78,7 +78,7 @@ mod tests {
     /// has reported the hole.
     #[test]
     fn a_follower_that_copies_records_again_joins_the_isr_only_with_them() {
-        for seed in [153, 584] {
+        for seed in [153, 342] {
             let outcome = <Plan as Simulated>::draw(seed, 300).play(false);
             assert_eq!(outcome.violation, None);
             assert!(outcome.counts.of("deleted records copied again") > 0);
