@@ -342,7 +342,8 @@ impl LogShared {
             recovery_point: durable.synced.end,
             log_end: view.log_end,
             log_start: view.log_start,
-            high_watermark: durable.high_watermark,
+            // A truncation may end below it, and later records at those offsets are not committed.
+            high_watermark: durable.high_watermark.min(view.log_end),
             last_epoch: view.last_epoch(),
             active_base: view.active_base(),
             active_size: view.active.size,

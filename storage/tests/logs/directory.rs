@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use ottla_sim_disk::SimDisk;
+use ottla_storage::Clock as _;
 use ottla_storage::fs::{Fs, StdFs};
 use ottla_storage::journal::LogKey;
 use ottla_storage::log::{
@@ -801,6 +802,25 @@ fn a_log_without_a_leader_keeps_its_high_watermark() {
         let text = String::from_utf8(text.unwrap()).unwrap();
         assert_eq!(text, "0\n2\norders 0 4\norders 1 4\n");
     }
+}
+
+/// Regression: the journal kept the high watermark from before a truncation. After a crash, new
+/// records below it counted as committed, and the replica refused to truncate them.
+#[test]
+fn a_truncation_lowers_the_stored_high_watermark() {
+    let disk = SimDisk::new();
+    let bench = start(Arc::new(disk.mount()), Path::new(DATA_DIR)).unwrap();
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    append_many(&mut log, 5);
+    log.note_high_watermark(log.log_end());
+    log.truncate_to(offset(2), bench.clock.wall()).unwrap();
+    bench.dir.run_pending();
+    let end = log.log_end();
+    append_many(&mut log, 5);
+    disk.kill();
+    let bench = start(Arc::new(disk.mount()), Path::new(DATA_DIR)).unwrap();
+    bench.dir.run_pending();
+    assert_eq!(bench.dir.log(key(0)).unwrap().high_watermark, end);
 }
 
 /// KAFKA-13403: a background job may find that the files it should remove are already gone. That
