@@ -163,6 +163,8 @@ pub(super) struct PartitionUpdate<'a> {
     moved: Vec<(BrokerId, DirectoryId)>,
     min_insync_replicas: MinInsyncReplicas,
     is_unclean_election_allowed: bool,
+    /// Whether this update has elected a replica that only that setting allows.
+    has_given_up_records: bool,
     is_first_preferred: bool,
     handover: HandoverState,
 }
@@ -207,6 +209,7 @@ impl<'a> PartitionUpdate<'a> {
             moved: Vec::new(),
             min_insync_replicas,
             is_unclean_election_allowed,
+            has_given_up_records: false,
             // A pending leader handover may have been started by a preferred election. Keep
             // preferring the first replica, or this update would cancel that handover.
             is_first_preferred: old.is_handing_over,
@@ -402,7 +405,13 @@ impl<'a> PartitionUpdate<'a> {
         let is_requested = self.handover == HandoverState::Requested;
         let stays_requested = old.is_handing_over && !is_new_leader;
         let handover = (is_requested != stays_requested).then_some(is_requested);
-        (is_different || handover.is_some()).then_some(PartitionRecords { change, handover })
+        let is_unclean =
+            is_new_leader && self.has_given_up_records && self.eligibility.supports_log_reports();
+        (is_different || handover.is_some()).then_some(PartitionRecords {
+            change,
+            is_unclean,
+            handover,
+        })
     }
 
     /// Derives the final ISR, ELR and leader, and completes a reassignment if possible.
@@ -693,6 +702,7 @@ impl<'a> PartitionUpdate<'a> {
         {
             self.set_clean_leader(leader);
         } else if let Some(unclean) = self.choose_unclean_leader() {
+            self.has_given_up_records = self.last_known_elr.first() != Some(&unclean);
             self.set_unclean_leader(unclean);
         } else {
             self.leader = None;

@@ -29,6 +29,9 @@ pub(super) enum HandoverState {
 #[derive(Debug)]
 pub(in crate::decide) struct PartitionRecords {
     pub(in crate::decide) change: PartitionChange,
+    /// Whether the change is an unclean election that the topic's setting has allowed. Replicas may
+    /// then truncate the committed records that the new leader lacks (invariant R9).
+    pub(super) is_unclean: bool,
     /// The new value of the partition's `is_handing_over` flag, which asks the leader to give up
     /// its leadership. `None` if no record needs to be written for the flag.
     pub(super) handover: Option<bool>,
@@ -39,12 +42,18 @@ impl IntoIterator for PartitionRecords {
     type IntoIter = Chain<Once<Record>, option::IntoIter<Record>>;
 
     fn into_iter(self) -> Self::IntoIter {
+        let election = self.is_unclean.then_some(Record::UncleanElection {
+            topic: self.change.topic,
+            partition: self.change.partition,
+            leader_epoch: self.change.leader_epoch,
+        });
         let handover = self.handover.map(|is_asked| Record::Handover {
             topic: self.change.topic,
             partition: self.change.partition,
             is_asked,
         });
-        once(Record::PartitionChange(self.change)).chain(handover)
+        // A new leader is not asked to hand over, so at most one of the two exists.
+        once(Record::PartitionChange(self.change)).chain(election.or(handover))
     }
 }
 

@@ -161,6 +161,26 @@ fn cancelling_fails_if_the_original_replicas_lack_records() {
     assert_eq!(replica_lists(&world), before);
 }
 
+/// Regression: the only replica that was left lacked committed records, but its election was not
+/// recorded as unclean. A replica that came back with those records would not have truncated them.
+#[test]
+fn the_election_after_an_unclean_cancellation_is_recorded() {
+    let world = TestCluster::with_brokers(settings(), 3);
+    let allowed = [("unclean.leader.election.enable", "true")];
+    let mut world = world.with_configured_topic(&[1], &allowed);
+    world.change_broker(1, BrokerState::Fenced);
+    world.change_broker(1, BrokerState::Unfenced);
+    assert_eq!(world.partition("t", 0).unclean_epoch, None);
+    reassign_to(&mut world, &[2, 3]);
+    set_isr(&mut world, &[1, 2]);
+    world.change_broker(1, BrokerState::Fenced);
+    cancel_reassignment(&mut world).unwrap();
+    world.change_broker(1, BrokerState::Unfenced);
+    let partition = world.partition("t", 0);
+    assert_eq!(partition.leader, Some(broker(1)));
+    assert_eq!(partition.unclean_epoch, Some(partition.leader_epoch));
+}
+
 /// A partition moves from brokers 1 and 2 to brokers 3 and 4, and loses its leader, broker 1. If
 /// broker 3 was the only follower in sync, it may have the only copy of the last records, as broker
 /// 1 may have lost power. Cancelling would delete that copy.
