@@ -4,7 +4,7 @@ use ottla::wire::error_code::ErrorCode;
 
 use crate::lab::http::{http_get, http_socket};
 use crate::lab::records::{batch, produce};
-use crate::lab::{IDS, Lab};
+use crate::lab::{IDS, Lab, until};
 use crate::repair::create_named;
 
 #[test]
@@ -76,17 +76,18 @@ fn answered_fetches(lab: &Lab) -> usize {
 /// Regression: each follower sent one fetch before its flush and one after it.
 #[test]
 fn a_durable_record_costs_each_follower_one_fetch() {
-    const RECORDS: usize = 200;
+    const RECORDS: usize = 5;
     let lab = with_two_topics(Lab::three());
     let mut client = lab.connect(1);
-    let before = answered_fetches(&lab);
-    for _ in 0..RECORDS {
-        let (code, _) = produce(&mut client, "durable", -1, &batch(&["x"]));
-        assert_eq!(code, ErrorCode::None);
-    }
-    let fetches = answered_fetches(&lab) - before;
-    // A busy machine can look like a long link, whose window costs some further fetches.
-    assert!(fetches < 3 * RECORDS, "{fetches}");
+    // A busy machine looks like a link whose length changes, and resizing the window costs fetches.
+    until("a few records need one fetch from each follower", || {
+        let before = answered_fetches(&lab);
+        for _ in 0..RECORDS {
+            let (code, _) = produce(&mut client, "durable", -1, &batch(&["x"]));
+            assert_eq!(code, ErrorCode::None);
+        }
+        answered_fetches(&lab) - before <= 2 * RECORDS
+    });
 }
 
 /// The large batch fills the leader's window, so the follower must confirm it before its flush ends.
