@@ -1,6 +1,6 @@
 //! Reads the clocks, and holds how far the system's calendar is trusted (decision 0045).
 //!
-//! Pure code takes the time as an argument, and its driver reads it here once per turn. Timeouts and
+//! A state machine takes the time as an argument, and its driver reads it here. Timeouts and
 //! measurements may use Tokio's `Instant` instead. Only this module reads the calendar.
 //!
 //! # States of trust
