@@ -6,8 +6,8 @@
 //! withdraws that request if, at a later update of the partition, the leader no longer needs to be
 //! replaced.
 
-use std::iter::{Chain, Once, once};
-use std::option;
+use std::array;
+use std::iter::Flatten;
 
 use ottla_metadata::feature::Feature;
 use ottla_metadata::record::{PartitionChange, Record};
@@ -39,7 +39,7 @@ pub(in crate::decide) struct PartitionRecords {
 
 impl IntoIterator for PartitionRecords {
     type Item = Record;
-    type IntoIter = Chain<Once<Record>, option::IntoIter<Record>>;
+    type IntoIter = Flatten<array::IntoIter<Option<Record>, 3>>;
 
     fn into_iter(self) -> Self::IntoIter {
         let election = self.is_unclean.then_some(Record::UncleanElection {
@@ -52,8 +52,8 @@ impl IntoIterator for PartitionRecords {
             partition: self.change.partition,
             is_asked,
         });
-        // A new leader is not asked to hand over, so at most one of the two exists.
-        once(Record::PartitionChange(self.change)).chain(election.or(handover))
+        let change = Record::PartitionChange(self.change);
+        [Some(change), election, handover].into_iter().flatten()
     }
 }
 
