@@ -41,7 +41,7 @@ pub struct Accepted {
 }
 
 /// The fetches of one connection. A new connection needs a new pipeline and [`Partitions::reset`].
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Pipeline {
     /// The unanswered fetches, without their partitions.
     pending: VecDeque<Ask>,
@@ -55,8 +55,8 @@ pub struct Pipeline {
     /// Whether the last answer was to an incremental fetch. Until then, the leader looks at every
     /// partition for each fetch.
     is_settled: bool,
-    /// Set if the node's settings rule out a spare fetch. See [`allows_spare`].
-    is_spare_ruled_out: bool,
+    /// Whether the node's settings allow a spare fetch. See [`allows_spare`].
+    allows_spare: bool,
 }
 
 /// Whether a follower with these settings may keep a spare fetch. It may not if something depends on
@@ -70,11 +70,22 @@ pub(super) fn allows_spare(replica: &ReplicaConfig, reads_nearby: bool) -> bool 
     !reads_nearby && replica.fetch_size_min <= 1 && longest_silence < replica.lag_max
 }
 
+/// The pipeline of a node with the default settings.
+impl Default for Pipeline {
+    fn default() -> Self {
+        Self::new(true)
+    }
+}
+
 impl Pipeline {
     pub(super) fn new(allows_spare: bool) -> Self {
         Self {
-            is_spare_ruled_out: !allows_spare,
-            ..Self::default()
+            pending: VecDeque::new(),
+            granted_count: 0,
+            granted_bytes: 0,
+            must_confirm: false,
+            is_settled: false,
+            allows_spare,
         }
     }
 
@@ -88,7 +99,7 @@ impl Pipeline {
         };
         let has_spare = partitions.receives_durable_records()
             && !is_cautious
-            && !self.is_spare_ruled_out
+            && self.allows_spare
             && window.fetch_count < FETCH_COUNT_MAX;
         let fetch_count = window.fetch_count + u32::from(has_spare);
         let in_flight = u32::try_from(self.pending.len()).unwrap_or(u32::MAX);
