@@ -95,7 +95,7 @@ keys! {
     pub(crate) CLIENT_STATE_MAX_BYTES = key("client.state.max.bytes", Kind::Long).valid(Valid::AtLeast(0)).dynamic()
         .doc("The memory for the groups, members, producer ids, transactional ids, sessions and metric series of all clients. Near \
               this limit, the broker refuses new ones, first to the client that holds the most. Without it, the broker refuses them \
-              only if they take a quarter of the node's memory, and the node also needs 40 % of it.");
+              only if they take a quarter of the node's memory while 40 % of that memory is in use.");
     pub(crate) COMPRESSION_GZIP_LEVEL = key("compression.gzip.level", Kind::Int)
         .default("-1").valid(Valid::BetweenOr(1, 9, -1)).dynamic()
         .doc("Default of the topic config of the same name.");
