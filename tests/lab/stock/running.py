@@ -111,8 +111,7 @@ class Run:
             writer.driver.kill()
         if self.plan.scenario == MOVES:
             self.count_finished_moves()
-        self.history.stored, self.history.unreadable = topics.read_committed(self.bootstrap, self.plan.topics())
-        self.history.aborted = topics.read_aborted(self.bootstrap, self.history.stored)
+        topics.read_into(self.history, self.bootstrap, self.plan.topics())
         due = {(one.partition, one.offset) for one in self.history.stored if one.topic == BUSY}
         # The judge names the records that a group has not processed.
         with contextlib.suppress(Failed):

@@ -12,7 +12,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 from lab import calls, wire
 from lab.proof import PATIENCE, wait_for
 from lab.stock.draw import ACCOUNTS, ARCHIVE, BUSY, PARTITIONS, TOPICS, Plan
-from lab.stock.history import Stored
+from lab.stock.history import History, Stored
 
 ALL_PARTITIONS = list(itertools.product(TOPICS, range(PARTITIONS)))
 NODES = [1, 2, 3]
@@ -104,19 +104,16 @@ def high_watermarks(consumer: Consumer, partitions: list[tuple[str, int]]) -> di
         return None
 
 
-def read_committed(bootstrap: str, topics: list[str] = TOPICS) -> tuple[list[Stored], list[tuple[str, int]]]:
-    """Returns all committed records, and the partitions whose high watermark the reader did not reach."""
-    return read(bootstrap, topics, "read_committed")
-
-
-def read_aborted(bootstrap: str, committed: list[Stored]) -> list[Stored]:
-    """Returns the records of the transactions' topics that are in the logs, but not among `committed`."""
+def read_into(history: History, bootstrap: str, topics: list[str] = TOPICS) -> None:
+    """Notes in `history` what the logs hold: the committed records, and those of aborted transactions."""
+    history.stored, history.unreadable = read(bootstrap, topics, "read_committed")
     written, _ = read(bootstrap, ACCOUNTS, "read_uncommitted")
-    visible = set(committed)
-    return [one for one in written if one not in visible]
+    committed = set(history.stored)
+    history.aborted = [one for one in written if one not in committed]
 
 
 def read(bootstrap: str, topics: list[str], isolation: str) -> tuple[list[Stored], list[tuple[str, int]]]:
+    """Returns the records, and the partitions whose high watermark the reader did not reach."""
     partitions = list(itertools.product(topics, range(PARTITIONS)))
     with reader(bootstrap, "read_uncommitted") as consumer:
         ends = wait_for("the leaders give their high watermarks", lambda: high_watermarks(consumer, partitions))
