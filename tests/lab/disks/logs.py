@@ -96,7 +96,7 @@ class Log:
             if missing := set(self.due(range(start, position))) - delivered - hidden - undecided:
                 raise Wrong(f"{request} passes over the records {sorted(missing)}")
             if position == start:
-                # A consumer gets no batches without records, so it waits before those that directly precede a hole.
+                # The node does not send empty batches. If only those lie before a hole, the consumer already waits here.
                 if offsets.stop in self.lost and not self.is_skipped and not self.due(range(position, offsets.stop)):
                     return
                 raise NotYet(f"{request} returns nothing; the high watermark is {fetched.high_watermark} and the log ends at {self.end}")
