@@ -31,6 +31,8 @@ def explanation(violation: Violation, history: History) -> str | None:
 
 
 def of_kafkajs(violation: Violation, producer: Producer, history: History) -> str | None:
+    if violation.rule == "stuck" and has_leaked_a_lock(producer) and may_have_met_a_fault(producer, history):
+        return "KafkaJS leaks its lock for a broker"
     record = violation.record
     if record is None:
         return None
@@ -44,6 +46,11 @@ def of_kafkajs(violation: Violation, producer: Producer, history: History) -> st
     if producer.settings.idempotent and (violation.rule == "duplicate" or (is_missing and was_taken_for_a_retry(record, producer, history))):
         return "KafkaJS reuses sequence numbers after a failed request"
     return None
+
+
+def has_leaked_a_lock(producer: Producer) -> bool:
+    """If its seed broker dies during a metadata request, KafkaJS gives that id to another broker, and a send releases the wrong lock."""
+    return producer.settings.idempotent and any("KafkaJSLockTimeout" in error for error in producer.errors[-1:])
 
 
 def was_taken_for_a_retry(record: Record, producer: Producer, history: History) -> bool:

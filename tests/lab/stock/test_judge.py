@@ -173,6 +173,17 @@ class KafkaJs(ValidRun):
         self.writer.started_at = 31
         self.assert_broken("lost", "duplicate")
 
+    def test_a_producer_may_be_stuck_only_on_its_own_lock_after_a_fault(self) -> None:
+        self.writer.is_stuck = True
+        self.assert_broken("stuck")
+        self.writer.errors.append("KafkaJSLockTimeout: Timeout while acquiring lock (1 waiting locks)")
+        self.assert_no_problem()
+        self.writer.errors.append("KafkaJSNumberOfRetriesExceeded: This server is not the leader for that topic-partition")
+        self.assert_broken("stuck")
+        self.writer.errors.pop()
+        self.writer.started_at = 31
+        self.assert_broken("stuck")
+
     def test_a_transaction_may_be_torn_only_by_the_sequence_of_its_own_aborted_record(self) -> None:
         bank = self.history.producers[1]
         failed = Record("credits", 0, "failed", sent_at=0.1, answered_at=0.9, error="not the leader")
