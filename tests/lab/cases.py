@@ -76,7 +76,7 @@ def is_checked(name: str) -> bool:
 def prepare() -> None:
     """Builds and installs what the cases need."""
     binary()
-    install("python", "node", "java")
+    install("python", "node", "java", "kafka")
     for program, package in PROGRAMS.items():
         need(program, package)
 
@@ -86,7 +86,7 @@ def variables(ports: range) -> dict[str, str]:
     # With BOOTSTRAP, some cases would test that broker instead of this build.
     inherited = {name: value for name, value in environment().items() if name != "BOOTSTRAP"}
     return {**inherited, "OTTLA": binary(), "VENV": str(PYTHON.parents[1]), "PATH": f"{PYTHON.parent}:{os.environ['PATH']}",
-            "NODE_PATH": str(WORK / "node/node_modules"), "CLIENT_JARS": str(WORK / "java/libs"),
+            "NODE_PATH": str(WORK / "node/node_modules"), "CLIENT_JARS": str(WORK / "java/libs"), "KAFKA_LIB": str(WORK / "kafka"),
             "PYTHONDONTWRITEBYTECODE": "1", "PORT": str(ports.start), "CASE_PORTS": f"{ports.start}-{ports.stop}"}
 
 
