@@ -150,6 +150,7 @@ impl Member {
     }
 
     /// The error of a short fetch.
+    #[cfg(target_os = "linux")]
     pub(crate) fn fetch_error(&mut self) -> ErrorCode {
         self.fetch(1, 50).error
     }
