@@ -26,9 +26,11 @@ int clock_gettime(clockid_t id, struct timespec *time) {
 static int hangs(int fd) {
     if (!dial("hangs"))
         return 0;
-    char link[64], path[4096] = {0};
+    char link[64], path[4096] = {0}, data[4096];
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-    const char *data = getenv("LAB_MACHINE");
+    // The kernel reports a path without symbolic links.
+    if (!realpath(getenv("LAB_MACHINE"), data))
+        return 0;
     return readlink(link, path, sizeof path - 1) > 0 && !strncmp(path, data, strlen(data));
 }
 
