@@ -49,7 +49,11 @@ def of_kafkajs(violation: Violation, producer: Producer, history: History) -> st
 
 
 def has_leaked_a_lock(producer: Producer) -> bool:
-    """If its seed broker dies during a metadata request, KafkaJS gives that id to another broker, and a send releases the wrong lock."""
+    """KafkaJS keeps one lock for each broker id.
+
+    If its bootstrap broker dies during a metadata request, it can assign the dead broker's id to a live one. A send that is under way
+    to the live broker then releases the wrong lock.
+    """
     return producer.settings.idempotent and any("KafkaJSLockTimeout" in error for error in producer.errors[-1:])
 
 
