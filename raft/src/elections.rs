@@ -13,8 +13,9 @@
 //!
 //! - After a random election timeout, a node starts a pre-vote. It stands for election if a
 //!   majority grants the pre-vote.
-//! - A node takes part in elections only if its newest membership, committed or not, lists both its
-//!   node id and its directory id.
+//! - A node takes part in elections only if the membership lists both its node id and its directory
+//!   id. The newest membership counts, committed or not, but a voter keeps its rights until the loss
+//!   of its vote is committed.
 //! - As an exception, a node that has no membership yet may vote, because the first voters of a new
 //!   cluster are in that state.
 //! - A leader is *unfit* if its disk is full or it is leaving the quorum. It then pauses its
@@ -82,10 +83,11 @@ impl ElectionDriver {
         let node = self.node;
         let directory = self.directory;
         let look = engine.with_raft_state(move |state| {
-            let membership = state.membership_state.effective().membership();
+            let committed = state.membership_state.committed().membership();
+            let effective = state.membership_state.effective().membership();
             (
                 state.server_state,
-                VoterStatus::of(node, directory, membership),
+                VoterStatus::of(node, directory, committed, effective),
             )
         });
         look.await

@@ -150,8 +150,12 @@ impl RaftInner {
     pub(crate) fn voter_status(&self) -> VoterStatus {
         let metrics = self.engine.server_metrics();
         let metrics = metrics.borrow_watched();
-        let membership = metrics.membership_config.membership();
-        VoterStatus::of(self.config.node, self.config.directory, membership)
+        VoterStatus::of(
+            self.config.node,
+            self.config.directory,
+            metrics.committed_membership_config.membership(),
+            metrics.membership_config.membership(),
+        )
     }
 
     /// Restarts the election timer if the caller's `vote` shows that it is a leader whose term is

@@ -107,16 +107,8 @@ fn next_change_in_racks(
 ) -> Option<Change> {
     if let [_, .., after] = &metrics.voter_sets[..] {
         // Two voter sets (joint consensus) mean that a membership change is unfinished, so finish
-        // it. If this node, the leader, is not among the new voters, use `Change::Voters`, which
-        // removes it from the membership. `Change::FewerVotes` would make it an observer, and
-        // openraft would let it keep leading.
-        let after = after.clone();
-        let stays = after.contains(&metrics.node);
-        return Some(if stays {
-            Change::FewerVotes(after)
-        } else {
-            Change::Voters(after)
-        });
+        // it.
+        return Some(Change::FewerVotes(after.clone()));
     }
     let mut observers = metrics.observers.keys();
     if let Some(node) = observers.find(|node| leaving.members.contains(node)) {
@@ -255,18 +247,7 @@ fn is_caught_up(metrics: &Metrics, node: NodeId) -> bool {
 
 /// Formats the log message for `change`, which the leader with these `metrics` is about to make.
 pub fn describe_next(change: &Change, metrics: &Metrics) -> String {
-    let is_interrupted = metrics.voter_sets.len() > 1;
-    match change {
-        // This step completes an interrupted change whose reason is no longer known, so log only
-        // the resulting voters.
-        Change::Voters(after) if is_interrupted => describe_new_voters(after),
-        _ => describe(change, &metrics.voters),
-    }
-}
-
-fn describe_new_voters(after: &BTreeSet<NodeId>) -> String {
-    let after: Vec<_> = after.iter().map(ToString::to_string).collect();
-    format!("the voters are nodes {} from now on", after.join(", "))
+    describe(change, &metrics.voters)
 }
 
 /// Formats a log message that describes `change`. `voters` are the voters before the change.
@@ -280,7 +261,10 @@ pub fn describe(change: &Change, voters: &BTreeMap<NodeId, Member>) -> String {
         Change::Address(node, address) => {
             format!("node {node} is at a new quorum address, {address}")
         }
-        Change::FewerVotes(after) => describe_new_voters(after),
+        Change::FewerVotes(after) => {
+            let after: Vec<_> = after.iter().map(ToString::to_string).collect();
+            format!("the voters are nodes {} from now on", after.join(", "))
+        }
         Change::Voters(after) => {
             let joins = after.iter().find(|node| !voters.contains_key(node));
             let leaves = voters.keys().find(|node| !after.contains(node));
@@ -583,8 +567,8 @@ mod tests {
         let ended = next_change_with_none_leaving(&metrics, &[]);
         assert_eq!(
             ended,
-            Some(change_to_voters(&[1, 2, 3])),
-            "it leaves itself"
+            Some(demotion_of_all_except(&[1, 2, 3])),
+            "a leader that loses its vote stays a member"
         );
         let said = describe_missing(
             &metrics,

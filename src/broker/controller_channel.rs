@@ -429,10 +429,7 @@ impl Inner {
         let hint = self.leader_hint.swap(NO_LEADER_HINT, Ordering::Relaxed);
         let hint = u64::try_from(hint).ok().map(NodeId);
         let is_other = |node: &NodeId| *node != metrics.node;
-        // Choose this node only if it is a voter: a leader that was removed from the quorum still
-        // considers itself the leader.
-        let can_lead =
-            |node: &NodeId| is_other(node) || (may_be_local && metrics.voters.contains_key(node));
+        let can_lead = |node: &NodeId| is_other(node) || may_be_local;
         let anybody = || {
             let members = metrics.voters.keys().chain(metrics.observers.keys());
             let others: Vec<_> = members.copied().filter(is_other).collect();

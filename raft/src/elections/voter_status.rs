@@ -19,7 +19,25 @@ pub(crate) enum VoterStatus {
 }
 
 impl VoterStatus {
-    pub(crate) fn of(node: NodeId, directory: DirectoryId, membership: &Membership) -> Self {
+    /// The status of a node whose newest membership is `effective`.
+    ///
+    /// As in openraft, a voter that loses its vote stays a voter until that change is committed. It
+    /// may be the only running node that has the change, and the others cannot be elected with their
+    /// shorter logs.
+    pub(crate) fn of(
+        node: NodeId,
+        directory: DirectoryId,
+        committed: &Membership,
+        effective: &Membership,
+    ) -> Self {
+        let was_voter = || Self::in_membership(node, directory, committed).may_be_candidate();
+        match Self::in_membership(node, directory, effective) {
+            Self::NotAMember | Self::Observer if was_voter() => Self::Voter,
+            status => status,
+        }
+    }
+
+    fn in_membership(node: NodeId, directory: DirectoryId, membership: &Membership) -> Self {
         if membership.nodes().next().is_none() {
             return Self::Unknown;
         }
@@ -68,10 +86,28 @@ mod tests {
         Membership::new(vec![voters], members).unwrap()
     }
 
+    fn status_of_node_1(committed: &Membership, effective: &Membership) -> VoterStatus {
+        VoterStatus::of(NodeId(1), DirectoryId([1; 16]), committed, effective)
+    }
+
+    #[test]
+    fn a_voter_keeps_its_rights_until_the_loss_of_its_vote_is_committed() {
+        let all = [(1, 1), (2, 2), (3, 3)];
+        let before = membership(&[1, 2, 3], &all);
+        let with_old_disk = membership(&[1, 2, 3], &[(1, 9), (2, 2), (3, 3)]);
+        for (after, expected) in [
+            (membership(&[2, 3], &all), VoterStatus::Observer),
+            (membership(&[2, 3], &all[1..]), VoterStatus::NotAMember),
+        ] {
+            assert_eq!(status_of_node_1(&before, &after), VoterStatus::Voter);
+            assert_eq!(status_of_node_1(&after, &after), expected);
+            assert_eq!(status_of_node_1(&with_old_disk, &after), expected);
+        }
+    }
+
     #[test]
     fn a_member_must_match_both_node_id_and_directory_id() {
-        let status =
-            |membership: &Membership| VoterStatus::of(NodeId(1), DirectoryId([1; 16]), membership);
+        let status = |membership: &Membership| status_of_node_1(membership, membership);
         let all = [(1, 1), (2, 2), (3, 3)];
         assert_eq!(status(&Membership::default()), VoterStatus::Unknown);
         assert_eq!(status(&membership(&[1, 2, 3], &all)), VoterStatus::Voter);

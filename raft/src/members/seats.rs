@@ -10,6 +10,8 @@
 //!   operator orders that, if it replaces another voter, or if there are fewer than three voters.
 //!   After a disk replacement, it regains its vote through a promise.
 //! - An order is stored before it is carried out, so the next leader can finish it.
+//! - A node that is losing its vote can be elected to finish that change. It then transfers the
+//!   leadership.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +22,8 @@ use super::{
 use crate::metrics::Metrics;
 use crate::types::NodeId;
 
-/// While the quorum has fewer voters than this, the leader automatically promotes observers that
-/// were added with `--join` to voters.
+/// While the quorum has fewer voters than this, the leader automatically promotes an observer that
+/// is ready to vote.
 const AUTO_PROMOTION_TARGET_VOTERS: usize = 3;
 
 /// What the leader needs to know about the nodes in order to choose the voters, in addition to the
@@ -63,8 +65,8 @@ pub enum Step {
         /// The node that is to become a voter once it has caught up.
         to: Option<NodeId>,
     },
-    /// Transfer the leadership to this voter, because the current leader is about to be removed
-    /// from the voters.
+    /// Transfer the leadership to this voter, because the current leader has lost its vote or is
+    /// about to lose it.
     Transfer(NodeId),
 }
 
@@ -83,7 +85,8 @@ impl Seating {
         spreading: &Spreading,
     ) -> Option<Step> {
         let own = || {
-            self.plan_voter_reservation_update(metrics, seen, &spreading.pinned)
+            self.plan_transfer_from_observer(metrics)
+                .or_else(|| self.plan_voter_reservation_update(metrics, seen, &spreading.pinned))
                 .or_else(|| self.plan_voter_removal(metrics))
                 .or_else(|| self.plan_observer_promotion(metrics))
                 .or_else(|| self.plan_voter_replacement(metrics))
@@ -150,6 +153,14 @@ impl Seating {
         let ready = self.ready_observers(metrics);
         let after = choose_voters(voters.clone(), &ready, voters.len() + 1, &self.racks);
         after.difference(voters).next().copied()
+    }
+
+    /// Plans a transfer of the leadership if the leader is not a voter.
+    fn plan_transfer_from_observer(&self, metrics: &Metrics) -> Option<Step> {
+        if metrics.voters.contains_key(&metrics.node) {
+            return None;
+        }
+        self.successor(metrics).map(Step::Transfer)
     }
 
     /// Returns the next update of `promised`, the nodes with a reserved place among the voters:
@@ -219,11 +230,11 @@ impl Seating {
         let mut waiting = self.promised.difference(&after).copied();
         let promised = waiting.find(|node| self.is_ready_to_vote(metrics, *node));
         let is_short = after.union(&self.promised).count() < AUTO_PROMOTION_TARGET_VOTERS;
-        let joined = || {
+        let needed = || {
             self.best_observer_to_promote(metrics, &after)
-                .filter(|node| is_short && self.joined.contains(node))
+                .filter(|_| is_short)
         };
-        let node = promised.or_else(joined)?;
+        let node = promised.or_else(needed)?;
         after.insert(node);
         has_joint_majority(metrics, &after).then_some(Step::Change(Change::Voters(after)))
     }
@@ -324,6 +335,29 @@ pub(super) mod tests {
         (seating.brokers_only, seating.withdrawn) = (node_ids(&[3]), node_ids(&[4]));
         let promoted = Step::Change(Change::Voters(node_ids(&[1, 2, 5])));
         assert_eq!(seating.next_step(&metrics, &[]), Some(promoted));
+    }
+
+    /// Regression: a leader with `--join` polls no `--peers`, so it never promoted a founder.
+    #[test]
+    fn a_ready_founder_becomes_the_third_voter_unless_an_operator_removed_it() {
+        let (mut metrics, mut seating) = healthy_cluster(2, 4);
+        seating.joined = node_ids(&[1]);
+        seating.withdrawn = node_ids(&[3]);
+        let promoted = Step::Change(Change::Voters(node_ids(&[1, 2, 4])));
+        assert_eq!(seating.next_step(&metrics, &[]), Some(promoted));
+        mark_unresponsive(&mut metrics, 4);
+        assert_eq!(seating.next_step(&metrics, &[]), None);
+    }
+
+    #[test]
+    fn a_leader_without_a_vote_transfers_the_leadership() {
+        let (mut metrics, seating) = healthy_cluster(3, 4);
+        metrics.node = NodeId(4);
+        mark_unresponsive(&mut metrics, 3);
+        assert_eq!(
+            seating.next_step(&metrics, &[]),
+            Some(Step::Transfer(NodeId(2)))
+        );
     }
 
     #[test]

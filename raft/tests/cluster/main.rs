@@ -39,6 +39,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::history::EventCounts;
+use crate::operated::interruptions::{Interruption, KINDS, Outcome};
 use crate::operated::{ClusterWithOperator, EVENT_NAMES};
 use crate::world::SimulatedCluster;
 
@@ -203,6 +204,40 @@ fn nodes_agree_on_the_log_across_voter_changes_and_recoveries() {
             .map(|(at, name)| (name, all.iter().map(|it| it[at]).sum()))
             .collect()
     });
+}
+
+/// Regression: if only the node that lost its vote had the last entry of a change, nobody was
+/// elected. If that node finished the change, it went on leading as an observer.
+#[test]
+fn writes_resume_after_a_death_at_any_step_of_a_change_of_the_voters() {
+    let counts = run_seeds_in_parallel(0..KINDS.len() as u64, |index| {
+        let kind = KINDS[usize::try_from(index).unwrap()];
+        let mut outcomes = Vec::new();
+        'steps: for step in 0.. {
+            for victim in kind.victims() {
+                for receivers in 0.. {
+                    let plan = Interruption {
+                        kind,
+                        step,
+                        receivers,
+                        victim,
+                    };
+                    match run_on_virtual_clock(plan.simulate(outcomes.len() as u64)) {
+                        Outcome::NoSuchStep => {
+                            assert_eq!(step, kind.steps, "{}", kind.name);
+                            break 'steps;
+                        }
+                        Outcome::NoSuchReceivers => break,
+                        outcome => outcomes.push(outcome),
+                    }
+                }
+            }
+        }
+        let is_without = |it: &&Outcome| **it == Outcome::ResumedWithoutVictim;
+        println!("{}: {} interruptions", kind.name, outcomes.len());
+        (kind.name, outcomes.iter().filter(is_without).count() as u64)
+    });
+    assert_all_events_occurred(counts.len(), &counts);
 }
 
 /// Regression test for two bugs:

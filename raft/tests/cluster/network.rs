@@ -25,6 +25,8 @@ struct NetworkState {
     stale_processes: BTreeSet<u64>,
     /// The one-way links `(from, to)` on which every message is lost.
     cut: BTreeSet<(NodeId, NodeId)>,
+    /// The one-way links on which even the calls that are already under way are lost.
+    severed: BTreeSet<(NodeId, NodeId)>,
     /// Firewall rules, keyed by `(node, is_incoming)`. Each rule blocks the node's incoming or
     /// outgoing calls, but not responses. A blocked call fails at once if the value is `true`, and
     /// is silently dropped if it is `false`.
@@ -49,6 +51,7 @@ impl Network {
             nodes: BTreeMap::new(),
             stale_processes: BTreeSet::new(),
             cut: BTreeSet::new(),
+            severed: BTreeSet::new(),
             closed: BTreeMap::new(),
             limping: None,
             drop_percent: 0,
@@ -100,9 +103,15 @@ impl Network {
         self.lock().cut.insert((from, to));
     }
 
+    /// Loses every call from `from` to `to` that has not arrived yet.
+    pub(crate) fn sever(&self, from: NodeId, to: NodeId) {
+        self.lock().severed.insert((from, to));
+    }
+
     pub(crate) fn heal(&self) {
         let mut wires = self.lock();
         wires.cut.clear();
+        wires.severed.clear();
         wires.closed.clear();
         wires.limping = None;
     }
@@ -173,6 +182,9 @@ impl ProcessTransport {
                 .random_delay_unless_message_lost(self.node, to)?,
         )
         .await;
+        if self.network.lock().severed.contains(&(self.node, to)) {
+            return None;
+        }
         let (incarnation, raft) = self.network.current_process_of_node(to)?;
         let answer = raft.handle(&request).await;
         // Drop the response if, during the call, the recipient has stopped or restarted, or the

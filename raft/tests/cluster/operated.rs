@@ -5,6 +5,7 @@
 //! two nodes apply different commands at one index. The operator is careless: after a recovery the
 //! old voters often keep running, and the recovered node keeps its directory id.
 
+pub(crate) mod interruptions;
 mod membership_manager;
 mod operator;
 
@@ -84,10 +85,9 @@ pub(crate) struct ClusterWithOperator {
 }
 
 impl ClusterWithOperator {
-    /// Runs one simulation, and returns how often each of [`EVENT_NAMES`] happened.
-    pub(crate) async fn simulate(seed: u64) -> [u64; EVENT_NAMES.len()] {
+    fn new(seed: u64) -> Rc<Self> {
         let mut rng = Rng::new(seed);
-        let world = Rc::new(Self {
+        Rc::new(Self {
             network: Network::new(rng.fork(), History::default()),
             hosts: RefCell::default(),
             histories: RefCell::new(vec![History::default()]),
@@ -96,27 +96,42 @@ impl ClusterWithOperator {
             next_number: Cell::new(0),
             is_over: Cell::new(false),
             counts: RefCell::default(),
-        });
+        })
+    }
+
+    /// Creates a quorum of `voters`, and waits for its first leader.
+    async fn create_quorum(self: &Rc<Self>, voters: &[NodeId]) {
+        for node in voters {
+            self.start_node(*node).await;
+        }
+        let members = voters.iter().map(|node| (*node, self.member(*node)));
+        let first = self.process(voters[0]).unwrap().raft;
+        first.initialize(members.collect()).await.unwrap();
+        self.wait_until("a first leader", async || {
+            self.find_leader_that_can_commit().await.is_some()
+        })
+        .await;
+    }
+
+    /// Stops all nodes, and panics if a background task has panicked.
+    async fn shut_down(&self) {
+        let mut tasks = self.tasks.take();
+        while let Some(ended) = tasks.try_join_next() {
+            ended.unwrap();
+        }
+        for process in self.processes() {
+            process.raft.shutdown().await;
+            self.network.detach(process.raft.node());
+        }
+    }
+
+    /// Runs one simulation, and returns how often each of [`EVENT_NAMES`] happened.
+    pub(crate) async fn simulate(seed: u64) -> [u64; EVENT_NAMES.len()] {
+        let world = Self::new(seed);
         world
             .network
             .set_min_latency(Duration::from_millis(world.pick_random(&[0, 0, 5, 30])));
-        let founders = &NODE_IDS[..INITIAL_VOTER_COUNT];
-        for node in founders {
-            world.start_node(*node).await;
-        }
-        let members = founders.iter().map(|node| (*node, world.member(*node)));
-        world
-            .process(NODE_IDS[0])
-            .unwrap()
-            .raft
-            .initialize(members.collect())
-            .await
-            .unwrap();
-        world
-            .wait_until("a first leader", async || {
-                world.find_leader_that_can_commit().await.is_some()
-            })
-            .await;
+        world.create_quorum(&NODE_IDS[..INITIAL_VOTER_COUNT]).await;
         world
             .tasks
             .borrow_mut()
@@ -126,14 +141,7 @@ impl ClusterWithOperator {
             world.take_random_action().await;
         }
         world.end_faults_and_assert_convergence().await;
-        let mut tasks = world.tasks.take();
-        while let Some(ended) = tasks.try_join_next() {
-            ended.unwrap();
-        }
-        for process in world.processes() {
-            process.raft.shutdown().await;
-            world.network.detach(process.raft.node());
-        }
+        world.shut_down().await;
         world.counts.take()
     }
 

@@ -116,7 +116,7 @@ impl ClusterWithOperator {
         }
     }
 
-    async fn restart_with_empty_disk(self: &Rc<Self>, node: NodeId) {
+    pub(super) async fn restart_with_empty_disk(self: &Rc<Self>, node: NodeId) {
         self.cut_power(node);
         let host = self.new_host_with_empty_disk();
         self.hosts.borrow_mut().insert(node, host);
