@@ -3,7 +3,8 @@
 //! The module `load` opens a cleanly closed log and trusts its files. After an unclean shutdown,
 //! the module `scan` checks the batches, starting at the segment that contains the recovery point.
 //! The module `salvage` splits a damaged segment into intact segments and holes (ranges of missing
-//! offsets). The module `patch` later fills the holes.
+//! offsets). The module `patch` later fills the holes. The module `write_back` makes sure that the
+//! scanned batches are on the disk, and not only in the page cache.
 //!
 //! - Invariant S6: after any crash, the log opens as a prefix of the appended records that includes
 //!   all synced records. Records that are damaged or missing below the recovery point become a hole
@@ -19,7 +20,7 @@ use std::sync::Arc;
 
 use crate::directory::doubts::LogsInDoubt;
 use crate::directory::{Directory, Fault, replace_file_atomically};
-use crate::fs::Fs;
+use crate::fs::{File, Fs, OpenMode, open_if_exists};
 use crate::ids::{LeaderEpoch, LogId, Offset};
 use crate::journal::{LogKey, LogState};
 use crate::log::{LoadedLog, LogConfig};
@@ -36,6 +37,7 @@ mod load;
 mod patch;
 mod salvage;
 mod scan;
+mod write_back;
 
 pub(crate) use load::{load, load_segments};
 pub(crate) use patch::HolePatch;
@@ -291,6 +293,11 @@ impl LogContext {
             Ok(())
         }
     }
+}
+
+fn open_segment_if_exists(home: &SegmentDir, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
+    open_if_exists(&*home.fs, &home.path(base, FileKind::Log), OpenMode::Read)
+        .map_err(Fault::from_io_error)
 }
 
 /// Reads the topic id from `partition.metadata` in `dir`. Returns `None` if the file is missing.

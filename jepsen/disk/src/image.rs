@@ -43,6 +43,13 @@ impl Inode {
         }
     }
 
+    /// Forgets the pending writes, as Linux does after a failed write-back. Readers still see their
+    /// bytes, but no later sync stores them. Only the file's size can still become durable.
+    pub(super) fn fail_write_back(&mut self) {
+        self.pending.retain(|op| matches!(op, WriteOp::SetSize(_)));
+        self.pending.push(WriteOp::SetSize(self.live.len()));
+    }
+
     /// Returns how many pending writes were lost and torn.
     fn crash(&mut self, rng: &mut Rng) -> (u64, u64) {
         let mut lost = 0;

@@ -140,7 +140,9 @@ impl SimDisk {
         self.0.released.notify_all();
     }
 
-    /// The next `count` syncs, of files or directories, fail and make nothing durable.
+    /// The next `count` syncs, of files or directories, fail and make nothing durable. As on
+    /// Linux, a file's unsynced bytes stay readable, but are never stored unless they are written
+    /// again.
     pub fn fail_next_syncs(&self, count: u64) {
         self.lock().faults.failing_syncs = count;
     }
@@ -285,6 +287,12 @@ impl State {
         self.counts.torn += torn;
     }
 
+    fn fail_write_back(&mut self, inode: u64) {
+        if let Some(inode) = self.image.inodes.get_mut(&inode) {
+            inode.fail_write_back();
+        }
+    }
+
     /// Counts one change towards a scheduled power cut. Returns an error if the power cut happens
     /// now.
     fn change(&mut self) -> io::Result<()> {
@@ -340,8 +348,8 @@ impl SimFs {
     }
 
     /// Waits until syncs are no longer held, and locks the state. Returns an error if this sync is
-    /// meant to fail.
-    fn state_for_sync(&self) -> io::Result<MutexGuard<'_, State>> {
+    /// meant to fail. `inode` is the file to sync, or `None` for a directory.
+    fn state_for_sync(&self, inode: Option<u64>) -> io::Result<MutexGuard<'_, State>> {
         let mut state = self.state()?;
         while state.faults.are_syncs_held {
             state = self.disk.0.released.wait(state);
@@ -351,6 +359,9 @@ impl SimFs {
         }
         if state.faults.failing_syncs > 0 {
             state.faults.failing_syncs -= 1;
+            if let Some(inode) = inode {
+                state.fail_write_back(inode);
+            }
             return Err(io::Error::other("simulated failure of a sync"));
         }
         state.change()?;
@@ -451,7 +462,7 @@ impl SimFs {
     /// Makes the names in a directory durable.
     pub fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         drop(self.state_to_open()?);
-        let mut state = self.state_for_sync()?;
+        let mut state = self.state_for_sync(None)?;
         state.counts.dir_syncs += 1;
         state.image.names.sync_dir(dir);
         Ok(())
@@ -562,6 +573,7 @@ impl SimFile {
     pub fn start_sync(&self) -> io::Result<()> {
         let mut state = self.fs.state()?;
         if std::mem::take(&mut state.faults.is_next_start_failing) {
+            state.fail_write_back(self.inode);
             return Err(io::ErrorKind::StorageFull.into());
         }
         state.counts.started_syncs += 1;
@@ -571,7 +583,7 @@ impl SimFile {
     /// Makes the content durable.
     pub fn sync(&self) -> io::Result<()> {
         self.run_hook(|faults| faults.before_sync.take())?;
-        let mut state = self.fs.state_for_sync()?;
+        let mut state = self.fs.state_for_sync(Some(self.inode))?;
         state.counts.file_syncs += 1;
         let inode = state
             .image

@@ -101,17 +101,20 @@ fn a_full_disk_takes_what_fits() {
 }
 
 #[test]
-fn a_failed_sync_makes_nothing_durable() {
-    let (disk, file) = disk_with(b"a");
-    file.write_some_at(0, b"b").unwrap();
-    disk.fail_next_syncs(1);
-    assert!(file.sync().is_err());
-    let lost = (0..50).any(|seed| {
-        let disk = disk.fork();
-        disk.crash(seed);
-        disk.read(Path::new("/d/f")).unwrap() == b"a"
-    });
-    assert!(lost);
+fn bytes_whose_sync_failed_stay_readable_but_are_stored_only_if_written_again() {
+    for (is_written_again, expected) in [(false, b"a\0"), (true, b"bc")] {
+        let (disk, file) = disk_with(b"a");
+        file.write_some_at(0, b"bc").unwrap();
+        disk.fail_next_syncs(1);
+        assert!(file.sync().is_err());
+        assert_eq!(disk.read(Path::new("/d/f")).unwrap(), b"bc");
+        if is_written_again {
+            file.write_some_at(0, b"bc").unwrap();
+        }
+        file.sync().unwrap();
+        disk.crash(1);
+        assert_eq!(disk.read(Path::new("/d/f")).unwrap(), expected);
+    }
 }
 
 #[test]

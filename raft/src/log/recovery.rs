@@ -6,7 +6,9 @@
 //! segment is damage. An invalid frame in the last segment is also damage if a later frame or the
 //! file `durable` shows that it had been synced.
 //!
-//! Recovery changes no segment until it has checked all of them.
+//! Recovery changes no segment until it has checked all of them. It then writes the frames that may
+//! be unsynced again, because after a failed sync they can exist only in the page cache
+//! (decision 0004).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -109,7 +111,7 @@ fn replay_segments(
         for number in sealed {
             replay_sealed_segment(fs, dir, *number, &mut replay)?;
         }
-        tail = Some(replay_last_segment(fs, dir, *last, &mut replay)?);
+        tail = Some(replay_last_segment(fs, dir, *last, durable, &mut replay)?);
         replay.check_oldest_segments_not_missing(&dir.join(segment::file_name(*last)))?;
     }
     if durable.is_some_and(|durable| durable.sequence > replay.chain_state.sequence) {
@@ -171,6 +173,7 @@ fn replay_last_segment(
     fs: &dyn Fs,
     dir: &Path,
     number: u64,
+    durable: Option<SyncedEnd>,
     replay: &mut ReplayedLogState,
 ) -> Result<LastSegment, StartError> {
     let path = dir.join(segment::file_name(number));
@@ -196,10 +199,17 @@ fn replay_last_segment(
     }
     let end = segment.position;
     let rest = content.get(end..).unwrap_or_default();
+    let is_synced = durable.is_some_and(|it| it.sequence == replay.chain_state.sequence);
+    let synced_end = if is_synced {
+        end
+    } else {
+        segment.last_write_start.min(end)
+    };
     Ok(LastSegment {
         number,
         size,
         end,
+        unsynced: content.slice(synced_end..end),
         torn_size: rest
             .iter()
             .rposition(|byte| *byte != 0)
@@ -215,6 +225,8 @@ struct LastSegment {
     size: u32,
     /// The position after the last valid frame.
     end: usize,
+    /// The frames just before `end` that are not known to be synced.
+    unsynced: Bytes,
     /// The number of bytes that a torn write has left after `end`.
     torn_size: usize,
     held: Vec<(LogIdRecord, std::ops::Range<usize>)>,
@@ -222,7 +234,7 @@ struct LastSegment {
 }
 
 impl LastSegment {
-    /// Zeroes the torn write, and opens the segment for the writer.
+    /// Zeroes the torn write, makes the frames durable, and opens the segment for the writer.
     fn repair_and_open(self, fs: &dyn Fs, dir: &Path) -> Result<ActiveSegment, StartError> {
         let path = dir.join(segment::file_name(self.number));
         let file = fs
@@ -238,8 +250,15 @@ impl LastSegment {
             file.write_at(position_as_u64(self.end), &vec![0; self.torn_size])
                 .map_err(io_error_mapper("repair segment", &path))?;
         }
-        // The replay may include frames that a killed process wrote but never synced. Make them
-        // durable before the node relies on them.
+        if !self.unsynced.is_empty() {
+            let start = position_as_u64(self.end - self.unsynced.len());
+            match file.write_at(start, &self.unsynced) {
+                // Only a copy-on-write file system needs space for this, and a full disk must not
+                // keep the node from starting.
+                Err(error) if fs::is_disk_full_error(&error) => {}
+                written => written.map_err(io_error_mapper("rewrite segment", &path))?,
+            }
+        }
         file.sync()
             .map_err(io_error_mapper("sync segment", &path))?;
         Ok(ActiveSegment {
@@ -356,6 +375,8 @@ struct SegmentReplayer<'a> {
     path: &'a Path,
     content: &'a Bytes,
     position: usize,
+    /// Where the write of the last replayed frame began. All earlier bytes were synced by then.
+    last_write_start: usize,
     held: Vec<(LogIdRecord, std::ops::Range<usize>)>,
     last_index: Option<u64>,
 }
@@ -367,6 +388,7 @@ impl<'a> SegmentReplayer<'a> {
             path,
             content,
             position: 0,
+            last_write_start: 0,
             held: Vec::new(),
             last_index: None,
         }
@@ -405,6 +427,7 @@ impl<'a> SegmentReplayer<'a> {
                 self.last_index = self.last_index.max(Some(id.index));
             }
             self.position = frame.end;
+            self.last_write_start = usize::try_from(frame.durable).unwrap_or(usize::MAX);
         }
     }
 

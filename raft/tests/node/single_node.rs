@@ -257,6 +257,45 @@ fn a_failed_sync_is_a_fatal_error() {
     });
 }
 
+/// Invariant Q4. Regression: the restarted node appended behind frames that were only in the page
+/// cache, so its log was damaged after the next reboot.
+#[test]
+fn frames_whose_sync_failed_are_on_the_disk_after_a_restart() {
+    runtime_with_paused_clock().block_on(async {
+        let disk = SimDisk::new();
+        let (raft, _) = create_single_node_quorum(&disk, config()).await;
+        disk.fail_next_syncs(1);
+        assert!(raft.propose(b"cached".to_vec()).await.is_err());
+        disk.kill();
+        raft.shutdown().await;
+
+        let (raft, _) = try_start_on_disk(&disk).await.unwrap();
+        wait_until_leader(&raft).await;
+        raft.propose(b"later".to_vec()).await.unwrap();
+        disk.crash(1);
+        raft.shutdown().await;
+
+        let (raft, journal) = try_start_on_disk(&disk).await.unwrap();
+        wait_until_leader(&raft).await;
+        assert_eq!(journal.commands(), [&b"cached"[..], b"later"]);
+    });
+}
+
+#[test]
+fn a_disk_that_refuses_writes_still_starts_with_unsynced_frames() {
+    runtime_with_paused_clock().block_on(async {
+        let disk = SimDisk::new();
+        let (raft, _) = create_single_node_quorum(&disk, config()).await;
+        disk.kill();
+        raft.shutdown().await;
+        crate::common::erase_synced_position(&disk);
+        disk.refuse_writes(true);
+        let (raft, _) = try_start_on_disk(&disk).await.unwrap();
+        disk.refuse_writes(false);
+        wait_until_leader(&raft).await;
+    });
+}
+
 #[test]
 fn startup_fails_if_the_state_machine_rejects_the_snapshot() {
     runtime_with_paused_clock().block_on(async {

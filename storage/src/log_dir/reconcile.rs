@@ -80,6 +80,8 @@ pub(super) fn reconcile_journal(
             .mark_in_doubt(all())
             .map_err(Fault::into_source)?;
         journal.compact().map_err(Fault::into_source)?;
+    } else if !was_clean && journal.was_intact_at_start() {
+        journal.write_again()?;
     }
     journal.sync()
 }

@@ -9,20 +9,19 @@
 //!   the damaged file overlaps the new files, so the next recovery repairs it again.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use super::intact::{self, Hole, IntactRange, SegmentAnalysis, SegmentConstraints};
+use super::write_back::is_intact_on_disk;
 use super::{
     Fault, FileKind, LeaderEpoch, LogContext, LogState, Offset, OpenError, ReadError, SegmentDir,
-    epochs, leftovers, load,
+    epochs, leftovers, load, open_segment_if_exists,
 };
 use crate::batch::{HEADER_SIZE, OFFSETS_PER_BATCH_MAX, encode_lost_records_placeholder};
 use crate::compact::swap::SWAP_SUFFIX;
 use crate::epoch_cache::EpochCache;
-use crate::fs::{File, OpenMode, open_if_exists, try_enable_direct_io, write_all_at};
+use crate::fs::{File, OpenMode, write_all_at};
 use crate::log::files::ignore_missing;
 use crate::log::{aborted_files, aside};
-use crate::segment::reader::BatchReader;
 use crate::segment::replace_small_file;
 use crate::time::WallMillis;
 
@@ -157,11 +156,6 @@ pub(super) fn salvage_segment(
     Ok(())
 }
 
-fn open_segment_if_exists(home: &SegmentDir, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
-    open_if_exists(&*home.fs, &home.path(base, FileKind::Log), OpenMode::Read)
-        .map_err(Fault::from_io_error)
-}
-
 /// The modification time of the segment at `base`, if that segment exists. Replacement segments
 /// inherit this time, because retention uses it for a segment that has no record timestamps.
 pub(super) fn segment_modified_time(
@@ -174,30 +168,6 @@ pub(super) fn segment_modified_time(
         .flatten();
     file.map(|file| Ok(file.stat().map_err(Fault::from_io_error)?.modified))
         .transpose()
-}
-
-/// Whether the segment has the same batches on the disk as in the page cache. Returns true if the
-/// page cache cannot be bypassed.
-fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool, Fault> {
-    let (Some(cached), Some(stored)) = (
-        open_segment_if_exists(home, base)?,
-        open_segment_if_exists(home, base)?,
-    ) else {
-        return Ok(false);
-    };
-    if !try_enable_direct_io(&*stored) {
-        return Ok(true);
-    }
-    let mut cached = BatchReader::new(&*cached, size, 1 << 20);
-    let mut stored = BatchReader::new(&*stored, size, 1 << 20);
-    stored.enable_direct_io();
-    loop {
-        match (cached.next(), stored.next()) {
-            (Ok(None), Ok(None)) => return Ok(true),
-            (Ok(Some(one)), Ok(Some(other))) if one.header() == other.header() => {}
-            _ => return Ok(false),
-        }
-    }
 }
 
 /// Plans the segments that stand in for a range of lost offsets. Each holds one empty batch. The

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::intact::next_intact_batch_position;
 use super::leftovers::{self, LogFileListing};
+use super::write_back::{Rewriter, is_intact_on_disk};
 use super::{
     Fault, FileKind, LeaderEpoch, LogContext, LogState, Offset, OpenError, ReadError, RecoveredLog,
     ScanError, epochs,
@@ -35,9 +36,11 @@ struct ScannedSegment {
     /// Whether intact batches may follow the damage, which begins at byte position `size`. If so,
     /// the bytes from there on are copied to an `.aside` file before the segment is truncated.
     has_batches_after_damage: bool,
+    /// Whether the segment has batches above the recovery point that could not be written again.
+    may_be_only_cached: bool,
 }
 
-/// The result of scanning a whole log, before any file is changed.
+/// The result of scanning a whole log, before the contents of any file are changed.
 #[derive(Debug)]
 struct ScannedLog {
     /// The base offsets and sizes of the segments that lie entirely below the recovery point and
@@ -202,6 +205,7 @@ fn scan_segment(
         end: order,
         is_hole: false,
         has_batches_after_damage: false,
+        may_be_only_cached: false,
     };
     let hole = read_placeholder_header(&*file, file_size).map_err(Fault::from_io_error)?;
     if let Some(header) = hole.filter(|header| header.base_offset() == base) {
@@ -212,9 +216,22 @@ fn scan_segment(
         scanned.is_hole = true;
         scanned.add_batch(&header);
     } else {
-        scanned
-            .scan_batches(next, state, epochs)
-            .map_err(|source| ReadError::Segment { base, source })?;
+        let mut rewriter = None;
+        scanned.scan_batches(next, state, epochs, |position, batch| {
+            let rewriter = match &mut rewriter {
+                Some(rewriter) => rewriter,
+                None => rewriter.insert(Rewriter::new(
+                    &context.home,
+                    base,
+                    Arc::clone(&file),
+                    position,
+                )?),
+            };
+            rewriter.add(batch)
+        })?;
+        if let Some(rewriter) = rewriter {
+            scanned.may_be_only_cached = !rewriter.finish()?;
+        }
     }
     Ok(scanned)
 }
@@ -222,13 +239,17 @@ fn scan_segment(
 impl ScannedSegment {
     /// Reads the segment's batches, and stops at the first batch that is invalid or belongs to the
     /// next segment. `ScanError::Corrupt` means that the segment must be rebuilt from its intact
-    /// batches (salvaged).
+    /// batches (salvaged). `on_unsynced` gets the position and the bytes of each valid batch above
+    /// the recovery point.
     fn scan_batches(
         &mut self,
         next: Option<Offset>,
         state: &LogState,
         epochs: &EpochCache,
-    ) -> Result<(), ScanError> {
+        mut on_unsynced: impl FnMut(u64, &[u8]) -> Result<(), Fault>,
+    ) -> Result<(), OpenError> {
+        let base = self.base;
+        let unreadable = |source| OpenError::from(ReadError::Segment { base, source });
         let file = Arc::clone(&self.file);
         let mut reader = BatchReader::new(&*file, self.file_size, 1 << 20);
         loop {
@@ -241,10 +262,12 @@ impl ScannedSegment {
                     let is_torn_tail = self.end.next_offset() >= state.recovery_point
                         && Some(self.end.next_offset()) != next;
                     self.has_batches_after_damage = is_torn_tail
-                        && next_intact_batch_position(&*file, self.size, self.file_size)?.is_some();
+                        && next_intact_batch_position(&*file, self.size, self.file_size)
+                            .map_err(unreadable)?
+                            .is_some();
                     return Ok(());
                 }
-                Err(error) => return Err(error),
+                Err(error) => return Err(unreadable(error)),
             };
             let header = batch.header();
             let from = self.end.next_offset();
@@ -263,15 +286,20 @@ impl ScannedSegment {
                 position: self.size,
             };
             if jumps || (epoch.is_some() && epoch != header.leader_epoch()) {
-                return Err(damaged);
+                return Err(unreadable(damaged));
             }
             match self.end.check(&batch) {
-                Ok(()) => self.add_batch(header),
+                Ok(()) => {
+                    if header.next_offset() > state.recovery_point {
+                        on_unsynced(self.size, batch.bytes())?;
+                    }
+                    self.add_batch(header);
+                }
                 // This batch is out of order with the previous batch, and either could be the
                 // damaged one. The error makes the caller run `salvage_segment`, which examines the
                 // whole segment.
                 Err(CheckError::Offset { .. } | CheckError::Epoch { .. }) if self.size > 0 => {
-                    return Err(damaged);
+                    return Err(unreadable(damaged));
                 }
                 Err(_) => {
                     self.has_batches_after_damage = true;
@@ -416,6 +444,11 @@ fn apply_scan_result_to_files(
             scanned.size,
             at + 1 == count,
         )?;
+        if scanned.may_be_only_cached && !is_intact_on_disk(home, scanned.base, scanned.size)? {
+            let path = home.path(scanned.base, FileKind::Log);
+            scanned.file =
+                linked::replace_with_copy(&*home.fs, &path, &*scanned.file, scanned.size)?;
+        }
         if !skips_index_and_snapshot {
             // The scan added the entries in ascending order, so closing the index cannot fail.
             let _ = scanned.segment_state.index.close();

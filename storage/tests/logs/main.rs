@@ -22,6 +22,7 @@ mod compaction;
 mod crash;
 mod damage;
 mod directory;
+mod failed_sync;
 mod faults;
 mod flush;
 mod future;

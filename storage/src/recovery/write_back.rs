@@ -1,0 +1,128 @@
+//! Makes sure that the disk has the batches that recovery finds above the recovery point.
+//!
+//! After a failed write-back, Linux keeps the pages in its cache and marks them clean. A restarted
+//! process can read them, but its sync stores nothing. So the scan writes these batches again
+//! (decision 0004). It writes the very bytes that it has checked, because the kernel may drop such a
+//! page at any moment.
+//!
+//! A segment is not rewritten if it has another hard link, or if the disk is almost full. It is then
+//! compared with the disk instead.
+
+use std::sync::Arc;
+
+use super::{Fault, FileKind, Offset, SegmentDir, open_segment_if_exists};
+use crate::fs::{File, try_enable_direct_io, write_all_at};
+use crate::segment::linked::{self, HardLinkStatus};
+use crate::segment::reader::BatchReader;
+use crate::time::WallMillis;
+
+const CHUNK_BYTES: usize = 1 << 20;
+/// The disk is asked to start writing after this many bytes, so that it works during the scan.
+const START_SYNC_INTERVAL_BYTES: usize = 16 << 20;
+/// On a copy-on-write file system, a rewrite needs new space. It must leave this much for the other
+/// files that recovery writes.
+const FREE_BYTES_MIN: u64 = 64 << 20;
+
+/// Writes the consecutive batches at the end of one segment again, in chunks.
+#[derive(Debug)]
+pub(super) struct Rewriter {
+    file: Arc<dyn File>,
+    modified: WallMillis,
+    /// The position in the file at which `chunk` begins.
+    position: u64,
+    chunk: Vec<u8>,
+    bytes_since_start_sync: usize,
+    has_skipped: bool,
+}
+
+impl Rewriter {
+    /// Prepares to rewrite the segment at `base` from the byte `position` on.
+    pub(super) fn new(
+        home: &SegmentDir,
+        base: Offset,
+        file: Arc<dyn File>,
+        position: u64,
+    ) -> Result<Self, Fault> {
+        let stat = file.stat().map_err(Fault::from_io_error)?;
+        let links = linked::classify_hard_links(&*file, &home.path(base, FileKind::Log))
+            .map_err(Fault::from_io_error)?;
+        let needed = stat.len.saturating_sub(position) + FREE_BYTES_MIN;
+        let space = home.fs.space(&home.dir);
+        let is_short_of_space = space.is_ok_and(|space| space.available < needed);
+        // If the disk cannot be read directly, a rewrite is the only protection.
+        let has_skipped = links != HardLinkStatus::Own
+            || (is_short_of_space && open_uncached(home, base)?.is_some());
+        Ok(Self {
+            file,
+            modified: stat.modified,
+            position,
+            chunk: Vec::new(),
+            bytes_since_start_sync: 0,
+            has_skipped,
+        })
+    }
+
+    pub(super) fn add(&mut self, batch: &[u8]) -> Result<(), Fault> {
+        if !self.has_skipped {
+            self.chunk.extend_from_slice(batch);
+        }
+        if self.chunk.len() >= CHUNK_BYTES {
+            self.write_chunk()?;
+        }
+        Ok(())
+    }
+
+    /// Writes the remaining batches, and returns whether all batches were written. The caller syncs
+    /// the file.
+    pub(super) fn finish(mut self) -> Result<bool, Fault> {
+        if !self.has_skipped {
+            self.write_chunk()?;
+            // Retention uses this time for records without timestamps. Only the file's owner may
+            // set it, and a failure merely keeps these records longer.
+            let _ = self.file.set_modified(self.modified);
+        }
+        Ok(!self.has_skipped)
+    }
+
+    fn write_chunk(&mut self) -> Result<(), Fault> {
+        let written = write_all_at(&*self.file, &self.chunk, self.position);
+        match written.map_err(Fault::from_io_error) {
+            Err(Fault::Full) => self.has_skipped = true,
+            written => written?,
+        }
+        self.position += self.chunk.len() as u64;
+        self.bytes_since_start_sync += self.chunk.len();
+        self.chunk.clear();
+        if self.bytes_since_start_sync >= START_SYNC_INTERVAL_BYTES {
+            self.bytes_since_start_sync = 0;
+            self.file.start_sync().map_err(Fault::Sync)?;
+        }
+        Ok(())
+    }
+}
+
+/// Opens a segment for reads that bypass the page cache, if the file system allows that.
+fn open_uncached(home: &SegmentDir, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
+    Ok(open_segment_if_exists(home, base)?.filter(|file| try_enable_direct_io(&**file)))
+}
+
+/// Whether the segment has the same batches on the disk as in the page cache. Returns true if the
+/// page cache cannot be bypassed.
+pub(super) fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool, Fault> {
+    let Some(cached) = open_segment_if_exists(home, base)? else {
+        return Ok(false);
+    };
+    let Some(stored) = open_uncached(home, base)? else {
+        return Ok(true);
+    };
+    let mut cached = BatchReader::new(&*cached, size, CHUNK_BYTES);
+    let mut stored = BatchReader::new(&*stored, size, CHUNK_BYTES);
+    stored.enable_direct_io();
+    loop {
+        match (cached.next(), stored.next()) {
+            (Ok(None), Ok(None)) => return Ok(true),
+            (Ok(Some(one)), Ok(Some(other))) if one.header() == other.header() => {}
+            _ => return Ok(false),
+        }
+    }
+}
