@@ -32,9 +32,12 @@ pub(crate) struct Wait {
     running: Vec<i32>,
     /// Each of them has all committed records, so the first one that returns is elected.
     is_one_enough: bool,
+    /// The running replicas that a move is still adding, and that may have hardly any records.
+    unfinished: Vec<i32>,
 }
 
-/// Finds the partitions of `metadata` that have no leader.
+/// Finds the partitions of `metadata` that have no leader. `metadata` should name the replicas that
+/// moves are adding.
 pub(crate) async fn query(
     client: &mut Client,
     metadata: &Metadata,
@@ -70,9 +73,10 @@ pub(crate) fn advice(partitions: &[Leaderless]) -> Vec<String> {
     }
     let lines = groups.iter().take(LINE_COUNT_MAX).map(|(wait, names)| {
         format!(
-            "the election for {} waits for {}, or compare the replicas and choose one with `ottla partition elect`",
+            "the election for {} waits for {}, or compare the replicas and choose one with `ottla partition elect`{}",
             listed(names),
-            wait.explain()
+            wait.explain(),
+            wait.explain_unfinished()
         )
     });
     lines.collect()
@@ -109,6 +113,8 @@ impl Wait {
         complete.extend(eligible.elr.unwrap_or_default());
         let is_one_enough = !complete.is_empty();
         let last_known = eligible.last_known_elr.unwrap_or_default();
+        let mut unfinished = partition.adding.clone();
+        unfinished.retain(|id| is_live(*id) && !complete.contains(id) && !last_known.contains(id));
         let mut awaited = [complete, last_known]
             .into_iter()
             .find(|ids| !ids.is_empty())
@@ -129,6 +135,7 @@ impl Wait {
             down,
             running,
             is_one_enough,
+            unfinished,
         }
     }
 
@@ -136,6 +143,18 @@ impl Wait {
         let mut brokers = [&self.down[..], &self.running[..]].concat();
         brokers.sort_unstable();
         brokers
+    }
+
+    fn explain_unfinished(&self) -> String {
+        let copies = match &self.unfinished[..] {
+            [] => return String::new(),
+            [one] => format!("the new replica on broker {one} is an unfinished copy"),
+            all => format!(
+                "the new replicas on brokers {} are unfinished copies",
+                joined(all)
+            ),
+        };
+        format!(" ({copies}, which even unclean.leader.election.enable does not elect meanwhile)")
     }
 
     /// Describes the awaited brokers, and how to end the wait without losing data.
@@ -195,6 +214,27 @@ mod tests {
         assert!(unclean.starts_with("brokers 2,3 (down)"), "{unclean}");
         let in_doubt = wait(&[], &[1], &[3], &[1, 2]).explain();
         assert!(in_doubt.starts_with("broker 3 (down)"), "{in_doubt}");
+    }
+
+    #[test]
+    fn the_advice_names_a_running_copy_that_has_never_been_in_sync() {
+        let partition = Partition {
+            error: ErrorCode::LeaderNotAvailable,
+            leader: None,
+            leader_epoch: 1,
+            replicas: vec![1, 2, 3, 4],
+            isr: Vec::new(),
+            offline: Vec::new(),
+            adding: vec![2, 3, 4],
+        };
+        let eligible = Eligible {
+            elr: Some(vec![1]),
+            last_known_elr: Some(vec![1, 2]),
+        };
+        let wait = Wait::of(&partition, eligible, |id| [2, 3].contains(&id));
+        assert!(wait.explain().starts_with("broker 1 (down)"));
+        let said = wait.explain_unfinished();
+        assert!(said.contains("on broker 3 is an unfinished copy"), "{said}");
     }
 
     /// If the last leader returns with an empty disk, the other replicas may still be complete, so

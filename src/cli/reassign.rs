@@ -86,18 +86,22 @@ async fn obstacles(client: &mut Client) -> Option<String> {
     (!lines.is_empty()).then(|| crate::output::printable(&lines.join("; ")))
 }
 
-/// Fills in the replicas that moves are adding, if a partition with a leader seems to be
-/// under-replicated. If the controller does not answer or the user may not ask, all replicas count.
+/// Fills in the replicas that moves are adding, if a partition seems to be under-replicated.
+/// If the controller does not answer or the user may not ask, all replicas count.
 pub(super) async fn note_additions(client: &Client, metadata: &mut Metadata) {
     /// Topics must remain quick to describe while the cluster has no controller.
     const TIMEOUT: Duration = Duration::from_secs(1);
-    let short = metadata.partitions().filter(|it| it.is_under_replicated());
-    let leader = short
-        .filter_map(|it| it.leader)
-        .find_map(|id| metadata.brokers.get(&id));
-    let Some(leader) = leader else { return };
+    let short = || metadata.partitions().filter(|it| it.is_under_replicated());
+    let leaders = short().filter_map(|it| it.leader);
+    let replicas = short().flat_map(|it| it.replicas.iter().copied());
+    let Some(broker) = leaders
+        .chain(replicas)
+        .find_map(|id| metadata.brokers.get(&id))
+    else {
+        return;
+    };
     // Use a separate connection, because after a timeout later requests would wait behind this one.
-    let mut client = client.only(leader.address.clone());
+    let mut client = client.only(broker.address.clone());
     let Ok(Ok(ongoing)) = tokio::time::timeout(TIMEOUT, moves::ongoing(&mut client)).await else {
         return;
     };

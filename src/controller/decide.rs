@@ -107,6 +107,8 @@ pub struct Settings {
     /// The node's static configuration. It supplies the value of a topic config that has no dynamic
     /// override.
     pub fixed: StaticConfig,
+    /// `log.dir.failure.timeout.ms`, which limits the wait for a partition's last leader.
+    pub directory_failure_timeout: Duration,
 }
 
 impl Settings {
@@ -129,6 +131,7 @@ impl Settings {
             balance_interval: config.controller.balance_interval,
             return_delay: returns_early.then_some(PREFERRED_ELECTION_DELAY),
             fixed: config.values.clone(),
+            directory_failure_timeout: config.storage.failure_timeout,
         }
     }
 
@@ -253,13 +256,13 @@ pub fn decide(
             topics::add_partitions(settings, image, command, draw).map(Outcome::CreatePartitions)
         }
         Command::AlterConfigs(command) => {
-            configs::alter(settings, image, command).map(Outcome::AlterConfigs)
+            configs::alter(settings, image, command, sessions).map(Outcome::AlterConfigs)
         }
         Command::ElectLeaders(command) => {
             elections::elect_leaders(settings, image, command).map(Outcome::ElectLeaders)
         }
         Command::RecoverPartitions(command) => {
-            recovery::recover_partitions(settings, image, command)
+            recovery::recover_partitions(settings, image, command, sessions)
                 .map(|()| Outcome::RecoverPartitions)
         }
         Command::ElectReplica(command) => {
@@ -314,13 +317,14 @@ pub fn decide(
             brokers::register(settings, image, command).map(Outcome::RegisterBroker)
         }
         Command::ChangeBroker(command) => {
-            brokers::change_broker_state(settings, image, command).map(Outcome::ChangeBroker)
+            brokers::change_broker_state(settings, image, command, sessions)
+                .map(Outcome::ChangeBroker)
         }
         Command::AlterPartition(command) => {
             isr::alter_isrs(settings, image, command).map(Outcome::AlterPartition)
         }
         Command::AssignReplicas(command) => {
-            directories::assign_replicas_to_dirs(settings, image, command)
+            directories::assign_replicas_to_dirs(settings, image, command, sessions)
                 .map(Outcome::AssignReplicas)
         }
         Command::ReportDirectories(command) => {

@@ -345,10 +345,12 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     /// Commits the records of a group of commands, and waits until they are applied. Only then may
     /// the commands be answered.
     async fn commit_command_group(
-        &self,
+        &mut self,
         image: &MetadataImage,
         group: &mut DecidedGroup,
     ) -> Result<Applied, ControllerError> {
+        let sessions = &mut self.failure_detector.sessions;
+        sessions.await_last_leaders(clock::mono(), group);
         if group.needs_barrier() {
             self.quorum.barrier().await?;
         }

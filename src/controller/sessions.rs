@@ -15,6 +15,10 @@
 //! - A broker is also fenced if its address refuses a test connection (a probe). If the broker then
 //!   sends a heartbeat, it is alive and something else is refusing the connections. Refused probes
 //!   of that broker are then ignored for one session timeout.
+//! - A partition can wait for its last leader while that broker's session lasts: see
+//!   [`last_leaders`].
+
+pub(crate) mod last_leaders;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,8 +27,10 @@ use ottla_metadata::image::BrokerImage;
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage};
 use ottla_storage::time::MonoMillis;
 
-use crate::Command;
 use crate::command::{Checkup, Heartbeat, RegisterBroker};
+use crate::driver::group::DecidedGroup;
+use crate::{Command, PartitionKey, Settings};
+use last_leaders::{Absence, Waits};
 
 /// The delay before the controller retries a fencing that did not take effect.
 const FENCE_RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -37,6 +43,11 @@ const SILENCE_BEFORE_BROKER_IS_REPORTED: Duration = Duration::from_secs(1);
 pub struct Sessions {
     timeout: Duration,
     by_broker: BTreeMap<BrokerId, Session>,
+    /// How long a partition waits for its last leader at most.
+    last_leader_timeout: Duration,
+    last_leader_waits: Waits,
+    /// When the last command arrived. Decisions read no clock, so they judge the waits by this time.
+    heard_at: MonoMillis,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -92,23 +103,64 @@ impl Session {
 }
 
 impl Sessions {
-    /// Creates an empty set of sessions with the given session timeout.
+    /// Creates an empty set of sessions with the given session timeout. No partition waits for its
+    /// last leader.
     pub const fn new(timeout: Duration) -> Self {
         Self {
             timeout,
             by_broker: BTreeMap::new(),
+            last_leader_timeout: Duration::ZERO,
+            last_leader_waits: Waits::NONE,
+            heard_at: MonoMillis::ZERO,
+        }
+    }
+
+    /// Creates an empty set of sessions with the timeouts of `settings`.
+    pub fn with_settings(settings: &Settings) -> Self {
+        Self {
+            last_leader_timeout: settings.directory_failure_timeout,
+            ..Self::new(settings.session_timeout)
         }
     }
 
     /// Discards all sessions, and gives every registered broker a new session that starts at `now`.
+    /// Every leaderless partition then waits for its last leader, if that is still eligible.
     pub fn activate(&mut self, now: MonoMillis, image: &MetadataImage) {
         self.by_broker.clear();
+        self.heard_at = now;
+        self.last_leader_waits = Waits::NONE;
+        self.await_absent(now, Absence::all_in(image));
         self.observe(now, image);
+    }
+
+    /// Starts the waits for the last leaders that leave their ISRs in `group`. Call this before the
+    /// group is committed, because the outcome of a commit can be unknown.
+    pub fn await_last_leaders(&mut self, now: MonoMillis, group: &DecidedGroup) {
+        self.await_absent(now, group.absences.clone());
+    }
+
+    fn await_absent(&mut self, now: MonoMillis, absences: Vec<Absence>) {
+        let until = now.saturating_add(self.last_leader_timeout);
+        self.last_leader_waits.begin(absences, until);
+    }
+
+    /// Whether only `leader`, the last leader of a partition, may be elected there.
+    pub(crate) fn awaits_last_leader(
+        &self,
+        image: &MetadataImage,
+        key: PartitionKey,
+        leader: BrokerId,
+    ) -> bool {
+        let now = self.heard_at;
+        let session = self.by_broker.get(&leader);
+        session.is_some_and(|it| it.deadline > now)
+            && self.last_leader_waits.holds(now, image, key, leader)
     }
 
     /// Starts a session for each new broker registration in the image, and drops the sessions of
     /// registrations that no longer exist. Also tracks the progress of controlled shutdowns.
     pub fn observe(&mut self, now: MonoMillis, image: &MetadataImage) {
+        self.last_leader_waits.forget_ended(now, image);
         let brokers = image.brokers();
         self.by_broker.retain(|id, session| {
             brokers
@@ -131,6 +183,7 @@ impl Sessions {
     /// it is unresponsive. A sign of life restarts the session timeout at `now`, even if the
     /// command was queued for a long time.
     pub fn hear(&mut self, now: MonoMillis, command: &Command) {
+        self.heard_at = now;
         match command {
             Command::Heartbeat(heartbeat) => self.touch(now, heartbeat),
             // These requests renew the broker's session too, because its heartbeats may be queued

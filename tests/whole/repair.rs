@@ -34,13 +34,13 @@ const RECORD_BYTES: usize = 20_000;
 
 /// The partition as a node's metadata show it.
 #[derive(Debug)]
-struct Shown {
+pub(crate) struct Shown {
     id: Uuid,
-    leader: i32,
+    pub(crate) leader: i32,
     isr: Vec<i32>,
 }
 
-fn shown(lab: &Lab, node: i32) -> Option<Shown> {
+pub(crate) fn shown(lab: &Lab, node: i32) -> Option<Shown> {
     let request = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic {
             name: Some("t".into()),

@@ -86,8 +86,9 @@ pub(super) async fn run(options: &Options) -> Result<()> {
         return bulk::run(options, Kind::Unclean).await;
     }
     let mut client = options.reporting.connect.client()?;
-    let metadata =
+    let mut metadata =
         replica_logs::scope(&mut client, options.topic.as_ref(), options.partition).await?;
+    crate::reassign::note_additions(&client, &mut metadata).await;
     let leaderless = leaderless::query(&mut client, &metadata).await?;
     let mut elections = Elections::query(&client, &metadata, &leaderless, options).await?;
     for warning in &elections.warnings {

@@ -21,6 +21,13 @@ pub struct Heartbeat {
     pub offline_directories: Vec<DirectoryId>,
 }
 
+impl Heartbeat {
+    /// Whether the broker asks to be fenced although it keeps running.
+    pub(crate) const fn asks_to_step_aside(&self) -> bool {
+        self.wants_fence && !self.wants_shut_down
+    }
+}
+
 /// The controller's response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatAnswer {

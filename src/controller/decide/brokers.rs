@@ -22,6 +22,7 @@ use ottla_metadata::record::{BrokerChange, Record};
 use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionImage};
 use ottla_storage::ids::DirectoryId;
 
+use crate::Sessions;
 use crate::command::{BrokerState, ChangeBroker, ChangeBrokerError, RegisterBroker, RegisterError};
 use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings, features};
@@ -195,14 +196,15 @@ pub(super) fn change_broker_state(
     settings: &Settings,
     image: &MetadataImage,
     command: &ChangeBroker,
+    sessions: &Sessions,
 ) -> Decision<Result<(), ChangeBrokerError>> {
     let broker = match registration_if_epoch_current(image, command.broker, command.epoch) {
         Ok(broker) => broker,
         Err(error) => return Decision::last_step(Vec::new(), Err(error)),
     };
     let (records, is_last) = match command.to {
-        BrokerState::Fenced => fence(settings, image, broker),
-        BrokerState::Unfenced => unfence(settings, image, broker),
+        BrokerState::Fenced => fence(settings, image, broker, LeaderEligibility::new(image)),
+        BrokerState::Unfenced => unfence(settings, image, broker, sessions),
         BrokerState::ShuttingDown => advance_controlled_shutdown(settings, image, broker),
         BrokerState::Unregistered => unregister(settings, image, broker),
     };
@@ -222,8 +224,9 @@ pub(super) fn fence(
     settings: &Settings,
     image: &MetadataImage,
     broker: &BrokerImage,
+    eligibility: LeaderEligibility<'_>,
 ) -> (Vec<Record>, bool) {
-    let eligibility = LeaderEligibility::new(image).with_inactive_broker(broker.id);
+    let eligibility = eligibility.with_inactive_broker(broker.id);
     let (mut records, is_last) =
         remove_from_isrs_keeping_eligibility(settings, image, broker.id, eligibility);
     if is_last && !broker.is_fenced {
@@ -241,6 +244,7 @@ pub(super) fn unfence(
     settings: &Settings,
     image: &MetadataImage,
     broker: &BrokerImage,
+    sessions: &Sessions,
 ) -> (Vec<Record>, bool) {
     let mut records = Vec::new();
     if broker.is_fenced || broker.in_controlled_shutdown {
@@ -249,7 +253,9 @@ pub(super) fn unfence(
             change.in_controlled_shutdown = broker.in_controlled_shutdown.then_some(false);
         }));
     }
-    let eligibility = LeaderEligibility::new(image).with_unfencing_broker(broker.id);
+    let eligibility = LeaderEligibility::new(image)
+        .with_unfencing_broker(broker.id)
+        .with_sessions(sessions);
     // This runs for each heartbeat of an unfenced broker, so scan the partitions only if some of
     // them may need this broker as leader.
     let is_last = image.topics().load(broker.id).awaited == 0

@@ -32,6 +32,7 @@ use ottla_metadata::{
     BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage, is_internal, schemas,
 };
 
+use crate::Sessions;
 use crate::command::{
     AlterConfigs, AlterConfigsError, AlterResource, ConfigChange, ConfigOp, LOGGERS, Mirrored,
     NamedResource, OperationTooLarge, count_occurrences,
@@ -58,6 +59,7 @@ pub(super) fn alter(
     settings: &Settings,
     image: &MetadataImage,
     command: &AlterConfigs,
+    sessions: &Sessions,
 ) -> Decision<Vec<Result<(), AlterConfigsError>>> {
     let named = count_occurrences(command.resources.iter().map(|change| &change.resource));
     let mut records = Vec::new();
@@ -84,7 +86,7 @@ pub(super) fn alter(
         // Ignoring an error is safe: these records were just validated, and the controller checks
         // them again before it commits them.
         let _ = after.apply_records(&records);
-        let (changes, is_all) = on_election_config_change(settings, &after);
+        let (changes, is_all) = on_election_config_change(settings, &after, sessions);
         if !is_all {
             return Decision {
                 records: changes,
@@ -104,8 +106,12 @@ fn is_election_config_change(record: &Record) -> bool {
 /// After a config change, updates the eligible leader replicas (ELR) and retries the elections of
 /// leaderless partitions. Returns the metadata records, and whether all partitions are done. If
 /// not, the caller must commit the records and call again.
-fn on_election_config_change(settings: &Settings, image: &MetadataImage) -> (Vec<Record>, bool) {
-    let eligibility = LeaderEligibility::new(image);
+fn on_election_config_change(
+    settings: &Settings,
+    image: &MetadataImage,
+    sessions: &Sessions,
+) -> (Vec<Record>, bool) {
+    let eligibility = LeaderEligibility::new(image).with_sessions(sessions);
     let mut changes = Vec::new();
     let is_concerned = |partition: &PartitionImage| {
         partition.leader.is_none()

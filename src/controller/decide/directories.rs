@@ -4,6 +4,8 @@
 //! - A replica that is reported in an offline directory loses its ISR membership and its leadership
 //!   in the same record. A damaged replica is the exception: it keeps both if no intact replica can
 //!   lead.
+//! - A broker reports a replica as lost while its disk hangs. If it was the last member of the ISR,
+//!   the partition waits for it.
 //! - An out-of-sync replica whose previous directory is offline counts as a new copy, and does not
 //!   inherit the old copy's eligibility to lead. If the previous directory is still online, the log
 //!   has merely moved and has all its records.
@@ -16,9 +18,10 @@ use ottla_metadata::record::Record;
 use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex, TopicId};
 use ottla_storage::ids::DirectoryId;
 
+use crate::Sessions;
 use crate::command::{AssignReplicaError, AssignReplicas, AssignedReplicas, ChangeBrokerError};
 use crate::decide::brokers::registration_if_epoch_current;
-use crate::decide::partitions::PartitionUpdate;
+use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings};
 
 /// Records the directory that the broker reports for each replica.
@@ -26,6 +29,7 @@ pub(super) fn assign_replicas_to_dirs(
     settings: &Settings,
     image: &MetadataImage,
     command: &AssignReplicas,
+    sessions: &Sessions,
 ) -> Decision<Result<AssignedReplicas, ChangeBrokerError>> {
     let broker = match registration_if_epoch_current(image, command.broker, command.epoch) {
         Ok(broker) => broker,
@@ -34,6 +38,7 @@ pub(super) fn assign_replicas_to_dirs(
     let mut assignment = DirectoryAssigner {
         settings,
         image,
+        sessions,
         broker,
         records: Vec::new(),
         seen: BTreeSet::new(),
@@ -56,6 +61,7 @@ pub(super) fn assign_replicas_to_dirs(
 struct DirectoryAssigner<'a> {
     settings: &'a Settings,
     image: &'a MetadataImage,
+    sessions: &'a Sessions,
     broker: &'a BrokerImage,
     records: Vec<Record>,
     seen: BTreeSet<(TopicId, i32)>,
@@ -86,8 +92,20 @@ impl DirectoryAssigner<'_> {
         if self.records.len() >= RECORDS_PER_STEP_MAX {
             return Err(AssignReplicaError::NotAttempted);
         }
-        let mut update =
-            PartitionUpdate::with_topic_settings(self.settings, self.image, topic, partition);
+        let eligibility = LeaderEligibility::new(self.image);
+        let steps_aside =
+            Location::of(directory) == Location::Lost && partition.isr.contains(&self.broker.id);
+        let eligibility = if steps_aside {
+            eligibility.at_own_request()
+        } else {
+            eligibility.with_sessions(self.sessions)
+        };
+        let mut update = PartitionUpdate::new(
+            partition,
+            eligibility,
+            self.settings.min_insync_replicas(self.image, topic),
+            self.settings.allows_unclean_election(self.image, topic),
+        );
         self.on_directory_reported(&mut update, partition, known, directory);
         let facts = update.build_records(topic.id(), index);
         self.records.extend(facts.into_iter().flatten());

@@ -196,9 +196,13 @@ impl LeaderElector<'_> {
         }
         let is_unclean_allowed = self.kind == ElectionKind::Unclean
             || self.settings.allows_unclean_election(self.image, topic);
+        let eligibility = match self.kind {
+            ElectionKind::Preferred => LeaderEligibility::new(self.image),
+            ElectionKind::Unclean => LeaderEligibility::new(self.image).for_operator(),
+        };
         let mut update = PartitionUpdate::new(
             partition,
-            LeaderEligibility::new(self.image),
+            eligibility,
             self.settings.min_insync_replicas(self.image, topic),
             is_unclean_allowed,
         );

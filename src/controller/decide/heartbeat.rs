@@ -47,14 +47,18 @@ pub(super) fn handle_heartbeat(
         };
     }
     let next = next_state(image, broker, command, sessions);
-    let (records, is_last) = match (current_state(broker), next) {
-        (_, LifecycleState::Fenced | LifecycleState::ShutDown) => fence(settings, image, broker),
-        // Call `unfence` even for an unfenced broker. It finishes the elections that a previous
-        // controller left undone when it failed.
-        (_, LifecycleState::Unfenced) => unfence(settings, image, broker),
-        (_, LifecycleState::ControlledShutdown) => {
-            advance_controlled_shutdown(settings, image, broker)
+    let eligibility = LeaderEligibility::new(image);
+    let (records, is_last) = match next {
+        LifecycleState::Fenced if command.asks_to_step_aside() => {
+            fence(settings, image, broker, eligibility.at_own_request())
         }
+        LifecycleState::Fenced | LifecycleState::ShutDown => {
+            fence(settings, image, broker, eligibility)
+        }
+        // Call `unfence` even for an unfenced broker. It holds the elections that have waited for a
+        // last leader, and those that a previous controller left undone when it failed.
+        LifecycleState::Unfenced => unfence(settings, image, broker, sessions),
+        LifecycleState::ControlledShutdown => advance_controlled_shutdown(settings, image, broker),
     };
     Decision {
         records,

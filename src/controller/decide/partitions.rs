@@ -19,6 +19,8 @@
 //!   minimum (KIP-966). The high watermark does not advance in that state, so these replicas have
 //!   all committed records and can lead. The ELR is always enabled in ottla.
 //! - In a planned change, a running leader is replaced only with its consent: see [`handover`].
+//! - If the last member of the ISR leaves at its own request, the partition waits for it: see
+//!   [`last_leader`].
 //! - From feature level 7 on, the `recovery` module chooses the leader if a partition has several
 //!   replicas and none of them is eligible.
 //!
@@ -32,6 +34,7 @@
 //!   the ISR if fewer than two members would remain (decision 0044).
 
 mod handover;
+mod last_leader;
 
 use ottla_config::MinInsyncReplicas;
 use ottla_metadata::feature::Feature;
@@ -46,8 +49,10 @@ use ottla_metadata::{
 use ottla_storage::ids::DirectoryId;
 
 use crate::decide::Settings;
+use crate::decide::recovery::is_unfinished_copy;
 use crate::decide::topics::sole_directory_of_broker;
 use handover::HandoverState;
+use last_leader::LastLeaderWait;
 
 pub(super) use handover::PartitionRecords;
 
@@ -65,6 +70,7 @@ pub(super) struct LeaderEligibility<'a> {
     /// A broker in controlled shutdown. It counts as inactive, but keeps serving until it has
     /// handed over its partitions.
     stopping: Option<BrokerId>,
+    last_leader_wait: LastLeaderWait<'a>,
 }
 
 impl<'a> LeaderEligibility<'a> {
@@ -76,6 +82,7 @@ impl<'a> LeaderEligibility<'a> {
             unfencing: None,
             leaving: None,
             stopping: None,
+            last_leader_wait: LastLeaderWait::Unknown,
         }
     }
 
@@ -159,6 +166,8 @@ pub(super) struct PartitionUpdate<'a> {
     forgotten: Option<BrokerId>,
     /// The leader that an unclean recovery or an operator has chosen.
     appointed: Option<BrokerId>,
+    /// The last leader, if the partition waits for it and no other replica may be elected.
+    awaited: Option<BrokerId>,
     /// The replicas that get a new directory in this change.
     moved: Vec<(BrokerId, DirectoryId)>,
     min_insync_replicas: MinInsyncReplicas,
@@ -206,6 +215,7 @@ impl<'a> PartitionUpdate<'a> {
             unclean: Vec::new(),
             forgotten: None,
             appointed: None,
+            awaited: None,
             moved: Vec::new(),
             min_insync_replicas,
             is_unclean_election_allowed,
@@ -363,7 +373,7 @@ impl<'a> PartitionUpdate<'a> {
         match self.appointed {
             Some(leader) if self.isr.contains(&leader) => self.leader = Some(leader),
             Some(leader) => self.set_unclean_leader(leader),
-            None => self.elect_or_request_handover(topic),
+            None => self.elect_or_request_handover(topic, index),
         }
         let old = self.old;
         let changed = |new: &[BrokerId], old: &[BrokerId]| {
@@ -415,12 +425,13 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Derives the final ISR, ELR and leader, and completes a reassignment if possible.
-    fn derive_isr_and_leader(&mut self, topic: TopicId) {
+    fn derive_isr_and_leader(&mut self, topic: TopicId, index: PartitionIndex) {
         self.eject_damaged_replicas();
         self.complete_reassignment_if_ready();
         self.eject_replicas_on_full_disks();
         self.eject_unhealthy_replicas(topic);
         self.update_elr();
+        self.awaited = self.awaited_last_leader((topic, index));
         if !self.keeps_coordinator_despite_full_disk(topic) {
             self.elect_leader();
         }
@@ -737,19 +748,27 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Chooses a leader from outside the ISR and the ELR. If both are empty, the last known leader
-    /// is preferred. Any other available replica is chosen only if unclean elections are allowed.
+    /// is preferred. Any other available replica is chosen only if unclean elections are allowed,
+    /// and an unfinished copy only at an operator's request.
     ///
     /// Returns `None` if the choice must be left to the `recovery` module, which first compares the
     /// replicas' logs.
     fn choose_unclean_leader(&self) -> Option<BrokerId> {
-        if self.unclean_election_needs_log_comparison() {
+        if self.unclean_election_needs_log_comparison() || self.awaited.is_some() {
             return None;
         }
         let last_known = self.last_known_elr.first().copied();
         let last_known = last_known.filter(|_| self.isr.is_empty() && self.elr.is_empty());
+        let may_choose = |id| {
+            self.eligibility.is_for_operator()
+                || !is_unfinished_copy(id, &self.adding, &self.elr, &self.last_known_elr)
+        };
+        let first = |can_lead: fn(&Self, BrokerId) -> bool| {
+            self.first_replica_where(|update, id| can_lead(update, id) && may_choose(id))
+        };
         let anybody = || {
-            let intact = self.first_replica_where(Self::is_active_and_online);
-            let found = intact.or_else(|| self.first_replica_where(Self::can_lead_as_last_resort));
+            let found =
+                first(Self::is_active_and_online).or_else(|| first(Self::can_lead_as_last_resort));
             found.filter(|_| self.is_unclean_election_allowed)
         };
         last_known
@@ -765,7 +784,8 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     fn is_eligible_by_isr_or_elr(&self, broker: BrokerId) -> bool {
-        self.isr.contains(&broker) || (self.isr.is_empty() && self.elr.contains(&broker))
+        let may_succeed = self.isr.is_empty() && self.awaited.is_none_or(|it| it == broker);
+        self.isr.contains(&broker) || (may_succeed && self.elr.contains(&broker))
     }
 
     fn is_electable(&self, broker: BrokerId) -> bool {

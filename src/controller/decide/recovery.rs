@@ -14,6 +14,8 @@
 //! - If the topic allows unclean elections, or an operator requests one, the controller can elect
 //!   without hearing from all members. Only these two cases are recorded as an unclean election,
 //!   which permits followers to truncate committed records.
+//! - The topic's setting does not let a copy that a move has left unfinished lead before all members
+//!   have reported (invariant R16). It may have hardly any records.
 //! - After a recovery of the metadata quorum, all surviving replicas are members, and only an
 //!   operator can end the wait for them.
 
@@ -31,7 +33,8 @@ use ottla_storage::ids::LeaderEpoch;
 use crate::command::{ElectReplica, ElectReplicaError, LogReport, RecoverPartitions};
 use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::{Decision, Settings};
-use crate::{Command, PartitionKey};
+use crate::sessions::last_leaders::eligible_last_leader;
+use crate::{Command, PartitionKey, Sessions};
 
 /// An unclean recovery that could already elect a leader still waits this long for offline brokers
 /// to describe their logs. After a power failure, these brokers are probably just starting.
@@ -44,6 +47,8 @@ pub(crate) const ACTIVE_BROKER_REPORT_TIMEOUT: Duration = Duration::from_secs(10
 /// elects a leader.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UncleanRecoveryPolicy {
+    /// Whether an operator has requested the election.
+    is_chosen: bool,
     /// Whether the topic's configuration or an operator allows an unclean election.
     is_unclean_allowed: bool,
     /// Every replica syncs records to disk before it acknowledges them.
@@ -65,6 +70,7 @@ impl UncleanRecoveryPolicy {
         let has_setting = settings.flushes_on_ack(image, topic, partition);
         let inherits = !has_setting && image.inherits_durability(topic.id());
         Self {
+            is_chosen,
             is_unclean_allowed: is_chosen
                 || (follows_topic && settings.allows_unclean_election(image, topic)),
             is_flushed: follows_topic && (has_setting || inherits),
@@ -126,6 +132,16 @@ fn last_known_complete_replicas(partition: &PartitionImage) -> impl Iterator<Ite
         .copied()
 }
 
+/// Whether a move is still adding the replica `id`, and it is not known to have been in sync.
+pub(super) fn is_unfinished_copy(
+    id: BrokerId,
+    adding: &[BrokerId],
+    elr: &[BrokerId],
+    last_known_elr: &[BrokerId],
+) -> bool {
+    adding.contains(&id) && !elr.contains(&id) && !last_known_elr.contains(&id)
+}
+
 /// The logs to compare in an unclean recovery: one for each available replica that has a current
 /// report in `reports`.
 fn candidate_logs<'a>(
@@ -169,7 +185,7 @@ fn some_log_has_all_acked_records(
 }
 
 /// The replica that an unclean recovery should elect. Returns `None` if the partition has a leader
-/// or an ISR, or must wait for more reports.
+/// or an ISR, can have a clean election, or must wait for more reports.
 pub(crate) fn replica_to_elect(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -177,7 +193,11 @@ pub(crate) fn replica_to_elect(
     reports: &[LogReport],
     waited: Duration,
 ) -> Option<BrokerId> {
-    if partition.leader.is_some() || !partition.isr.is_empty() {
+    let has_eligible = available_replicas(image, partition).any(|id| partition.elr.contains(&id));
+    if partition.leader.is_some()
+        || !partition.isr.is_empty()
+        || (has_eligible && !policy.is_chosen)
+    {
         return None;
     }
     let logs = candidate_logs(image, partition, reports);
@@ -192,11 +212,9 @@ pub(crate) fn replica_to_elect(
     let has_credible_member = logs
         .iter()
         .any(|(_, log)| log.is_member && !(policy.is_flushed && log.is_in_doubt));
+    let all_members_answered = last_known_complete_replicas(partition).all(has_answered);
     let is_complete = logs.len() == partition.replicas.len()
-        || (has_credible_member
-            && last_known_complete_replicas(partition).all(has_answered)
-            && all_active_answered
-            && is_grace_over);
+        || (has_credible_member && all_members_answered && all_active_answered && is_grace_over);
     let has_synced_member = some_log_has_all_acked_records(image, partition, policy, &logs);
     let may_be_unclean = policy.is_unclean_allowed
         && (is_grace_over || uncleanly_restarted_replicas(partition).all(has_answered));
@@ -205,7 +223,14 @@ pub(crate) fn replica_to_elect(
         return None;
     }
 
-    ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())
+    let best = ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())?;
+    let is_unfinished = is_unfinished_copy(
+        best,
+        &partition.adding_replicas,
+        &partition.elr,
+        &partition.last_known_elr,
+    );
+    (policy.is_chosen || all_members_answered || !is_unfinished).then_some(best)
 }
 
 /// Returns the partitions of a `RecoverPartitions` command in which the election loses no
@@ -246,11 +271,12 @@ pub(crate) fn partitions_with_lossless_election(
 }
 
 /// Elects leaders for the partitions of a `RecoverPartitions` command. Skips those that must wait
-/// for more replicas to report their logs.
+/// for more replicas to report their logs, or for their last leader.
 pub(super) fn recover_partitions(
     settings: &Settings,
     image: &MetadataImage,
     command: &RecoverPartitions,
+    sessions: &Sessions,
 ) -> Decision<()> {
     let mut records = Vec::new();
     let mut seen = BTreeSet::new();
@@ -262,6 +288,12 @@ pub(super) fn recover_partitions(
         else {
             continue;
         };
+        let last_leader =
+            eligible_last_leader(&partition.isr, &partition.elr, &partition.last_known_elr);
+        let is_awaited = |id| sessions.awaits_last_leader(image, (logs.topic, logs.partition), id);
+        if !command.is_chosen && last_leader.is_some_and(is_awaited) {
+            continue;
+        }
         let policy = UncleanRecoveryPolicy::for_partition(
             settings,
             image,

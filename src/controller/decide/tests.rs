@@ -29,6 +29,7 @@ mod heartbeat;
 mod http_produce;
 mod isr;
 mod kept;
+mod last_leaders;
 mod reassignments;
 mod recovery;
 mod security;
@@ -56,6 +57,7 @@ pub(crate) fn settings() -> Settings {
         consumer_groups: GroupConfig::default().consumer,
         share_groups: GroupConfig::default().share,
         fixed: StaticConfig::default(),
+        directory_failure_timeout: SESSION_TIMEOUT * 3,
     }
 }
 

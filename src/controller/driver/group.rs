@@ -13,6 +13,7 @@ use crate::driver::GROUP_SIZE_MAX;
 use crate::driver::consequences::CommandEffects;
 use crate::driver::entries::estimated_size;
 use crate::handle::ControllerError;
+use crate::sessions::last_leaders::Absence;
 use crate::{Command, Outcome, Sessions};
 
 /// Queues a command. An urgent command is placed ahead of all non-urgent ones.
@@ -45,6 +46,8 @@ pub struct DecidedGroup {
     pub decisions: Vec<Decided>,
     /// The effects of each command, in order, for logging and metrics.
     pub(super) effects: Vec<CommandEffects>,
+    /// The last leaders that leave their ISRs at their own request.
+    pub(crate) absences: Vec<Absence>,
 }
 
 impl DecidedGroup {
@@ -71,6 +74,7 @@ pub struct Group<'a> {
     records: Vec<Record>,
     decisions: Vec<Decided>,
     effects: Vec<CommandEffects>,
+    absences: Vec<Absence>,
     size: usize,
     registered: BTreeSet<BrokerId>,
 }
@@ -93,6 +97,7 @@ impl<'a> Group<'a> {
             records: Vec::new(),
             decisions: Vec::new(),
             effects: Vec::new(),
+            absences: Vec::new(),
             size: 0,
             registered: BTreeSet::new(),
         }
@@ -102,6 +107,10 @@ impl<'a> Group<'a> {
     /// which are committed together. Returns false if the command must wait for the next group.
     pub fn add(&mut self, command: &Command) -> bool {
         if matches!(self.decisions.last(), Some(Decided::Step)) {
+            return false;
+        }
+        // The next command must see the waits for last leaders that the previous one has started.
+        if !self.absences.is_empty() {
             return false;
         }
         // Accept no more commands once one has changed the feature level. All records of this group
@@ -146,6 +155,8 @@ impl<'a> Group<'a> {
             CommandEffects::from_records(&self.pending_image, &next, &decision.records, &lossless);
         effects.detect_restart_from_older_data(&self.pending_image, &next, command);
         self.effects.push(effects);
+        self.absences =
+            Absence::requested_by(command, &decision.records, &self.pending_image, &next);
         self.pending_image = next;
         self.size += size;
         self.records.extend(decision.records);
@@ -163,6 +174,7 @@ impl<'a> Group<'a> {
             records: self.records,
             decisions: self.decisions,
             effects: self.effects,
+            absences: self.absences,
         }
     }
 }

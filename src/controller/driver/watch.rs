@@ -63,7 +63,7 @@ impl<P: Prober> FailureDetector<P> {
             node,
             prober,
             listener: settings.inter_broker_listener.clone(),
-            sessions: Sessions::new(settings.session_timeout),
+            sessions: Sessions::with_settings(settings),
             running_probes: BTreeSet::new(),
             suspected: BTreeMap::new(),
             deferred_registrations: BTreeMap::new(),

@@ -14,7 +14,7 @@ use crate::lab::client::Client;
 use crate::lab::records::{PRODUCE_VERSION, batch, produce_request};
 use crate::lab::run::{against, run_against, signal};
 use crate::lab::{IDS, Lab, assert_says, until};
-use crate::repair::{create, until_in_sync};
+use crate::repair::{create, shown, until_in_sync};
 use crate::share::member::Member;
 
 /// The node that leads the partition, and whose disk hangs.
@@ -230,4 +230,27 @@ fn a_leader_stays_readable_while_only_the_controllers_disk_works() {
     assert_eq!(write(&mut client, "value", 30_000).0, ErrorCode::None);
     while_it_hangs(&lab, || assert_eq!(fetch(&mut client), ErrorCode::None));
     assert!(recover(&lab, change, &IDS).len() > 2);
+}
+
+/// Invariant N4. Regression: the follower returned from the ELR while the leader's disk hung, and
+/// was elected without the records that the leader had acknowledged alone.
+#[test]
+fn a_leader_that_is_alone_in_its_isr_is_not_replaced_for_a_hang() {
+    let mut lab = machines();
+    let _controller = lab.start_separate_controller(&[]);
+    lab.start_all();
+    let settings = [SYNCED_OFTEN, &[("min.insync.replicas", "2")]].concat();
+    create(&lab, &[LEADER, 2], &settings);
+    lab.until_written(LEADER);
+    lab.stop(2);
+    until_in_sync(&lab, &[LEADER]);
+    let mut client = lab.connect(LEADER);
+    let change = hang(&lab, &[LEADER]);
+    assert_eq!(write(&mut client, "alone", 30_000).0, ErrorCode::None);
+    let leader = || shown(&lab, 1).map(|it| it.leader);
+    until("the leader is fenced", || leader() == Some(-1));
+    lab.spawn(2);
+    lab.until_serves(2);
+    while_it_hangs(&lab, || assert_eq!(shown(&lab, 1).unwrap().leader, -1));
+    assert!(recover(&lab, change, &[2, LEADER]).contains(&"alone".to_owned()));
 }

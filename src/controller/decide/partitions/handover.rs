@@ -11,7 +11,7 @@ use std::iter::Flatten;
 
 use ottla_metadata::feature::Feature;
 use ottla_metadata::record::{PartitionChange, Record};
-use ottla_metadata::{BrokerId, TopicId};
+use ottla_metadata::{BrokerId, PartitionIndex, TopicId};
 
 use super::PartitionUpdate;
 
@@ -78,16 +78,16 @@ impl PartitionUpdate<'_> {
         (is_running && has_log && can_hand_over).then_some(leader)
     }
 
-    pub(super) fn elect_or_request_handover(&mut self, topic: TopicId) {
+    pub(super) fn elect_or_request_handover(&mut self, topic: TopicId, index: PartitionIndex) {
         let Some(leader) = self.leader_able_to_hand_over() else {
-            return self.derive_isr_and_leader(topic);
+            return self.derive_isr_and_leader(topic, index);
         };
         let mut asking = self.clone();
         let is_stopping = !self.is_active_and_online(leader);
         if is_stopping {
             self.remove_from_isr(leader);
         }
-        self.derive_isr_and_leader(topic);
+        self.derive_isr_and_leader(topic, index);
         let is_replaced = self.leader.is_some_and(|new| new != leader);
         if is_replaced && self.handover != HandoverState::Granted {
             asking.request_handover(leader, self);

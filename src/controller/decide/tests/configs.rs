@@ -110,7 +110,8 @@ fn an_unchanged_value_produces_no_record() {
         resources,
         validate_only: false,
     };
-    let decision = crate::decide::configs::alter(&world.settings, &world.image, &command);
+    let decision =
+        crate::decide::configs::alter(&world.settings, &world.image, &command, &world.sessions);
     assert!(decision.records.is_empty());
     assert_eq!(decision.outcome, vec![Ok(())]);
 }

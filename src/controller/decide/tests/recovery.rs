@@ -60,11 +60,11 @@ fn world_after_power_cut(more: &[(&str, &str)]) -> TestCluster {
 }
 
 impl TestCluster {
-    fn partition_key(&self) -> PartitionKey {
+    pub(super) fn partition_key(&self) -> PartitionKey {
         (self.topic("t").id(), PartitionIndex::ZERO)
     }
 
-    fn log_report(&self, summary: LogSummary) -> LogReport {
+    pub(super) fn log_report(&self, summary: LogSummary) -> LogReport {
         let (id, last_epoch, end, is_intact) = summary;
         LogReport {
             broker: broker(id),
@@ -681,4 +681,68 @@ fn a_quorum_recovery_adds_unknown_surviving_logs_to_the_metadata() {
         world.image.topic_overrides(other).unwrap()["retention.ms"],
         "-1"
     );
+}
+
+/// The topic allows unclean elections. A move is adding broker 4, and broker 1 has stopped as the
+/// last member of the ISR. Broker 2 is down, and broker 3 lags.
+fn world_with_unfinished_copy(level: u16) -> TestCluster {
+    let configs = [("min.insync.replicas", "1"), ALLOW_UNCLEAN_ELECTION];
+    let mut world = TestCluster::with_brokers(settings(), 4)
+        .at_feature_level(level)
+        .with_configured_topic(&[1, 2, 3], &configs);
+    world.change_broker(2, BrokerState::Fenced);
+    world.change_broker(3, BrokerState::Fenced);
+    world.reassign(Some(&[4, 1, 3])).unwrap();
+    world.change_broker(1, BrokerState::Fenced);
+    world
+}
+
+/// Invariant R16. Regression: healing's new copy was elected while the only complete replica
+/// restarted, and that replica then truncated its log.
+#[test]
+fn an_unfinished_copy_is_elected_automatically_only_after_all_members_have_reported() {
+    let copy = (4, 0, 10, true);
+    let mut world = world_with_unfinished_copy(FEATURE_MAX);
+    assert_eq!(world.run_unclean_recovery(&[copy], MUCH_LATER), None);
+
+    // A settled replica is still elected, but only if it has the best log.
+    for (end, expected) in [(5, None), (20, Some(3))] {
+        let mut world = world_with_unfinished_copy(FEATURE_MAX);
+        world.change_broker(3, BrokerState::Unfenced);
+        let logs = [copy, (3, 0, end, true)];
+        assert_eq!(world.run_unclean_recovery(&logs, MUCH_LATER), expected);
+    }
+
+    // The member returns after a crash, with or without its records.
+    for (end, expected) in [(300, 1), (5, 4)] {
+        let mut world = world_with_unfinished_copy(FEATURE_MAX);
+        world.restart(1, false);
+        assert_eq!(world.run_unclean_recovery(&[copy], MUCH_LATER), None);
+        let logs = [copy, (1, 0, end, true)];
+        assert_eq!(
+            world.run_unclean_recovery(&logs, MUCH_LATER),
+            Some(expected)
+        );
+    }
+
+    let chosen = Inquiry::chosen([world.partition_key()].into());
+    let elected = world.elect_leader_from_log_reports(chosen, &[copy], MUCH_LATER);
+    assert_eq!(elected, Some(4));
+}
+
+/// Invariant R16.
+#[test]
+fn without_log_reports_only_an_operator_elects_an_unfinished_copy() {
+    let leader = |world: &TestCluster| world.partition("t", 0).leader.map(BrokerId::get);
+    let mut world = world_with_unfinished_copy(REPAIR_SINCE - 1);
+    assert_eq!(leader(&world), None);
+    world.change_broker(3, BrokerState::Unfenced);
+    assert_eq!(leader(&world), Some(3));
+
+    let mut world = world_with_unfinished_copy(REPAIR_SINCE - 1);
+    world.run(Command::ElectLeaders(ElectLeaders {
+        kind: ElectionKind::Unclean,
+        partitions: None,
+    }));
+    assert_eq!(leader(&world), Some(4));
 }
