@@ -47,6 +47,15 @@ impl QuorumHandle {
         metrics.voters.keys().eq([&metrics.node]) && metrics.observers.is_empty()
     }
 
+    /// Waits until the only member of a quorum has applied its whole log. After a crash, it may do
+    /// so only once it has elected itself.
+    pub async fn apply_own_log(&self) {
+        let raft = &self.0.raft;
+        while raft.barrier().await.is_err() {
+            tokio::time::sleep(crate::PEER_POLL_INTERVAL).await;
+        }
+    }
+
     /// Leaves all requests to join unanswered from now on, so that new nodes ask their next address.
     pub fn refuse_joins(&self) {
         self.0.refuses_joins.store(true, Ordering::Relaxed);

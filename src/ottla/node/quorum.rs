@@ -246,7 +246,11 @@ impl QuorumThread {
         listeners: Vec<Listener>,
         counters: &Counters,
     ) -> Result<Vec<Listener>, StartError> {
-        let check = StrayCheck::new(config, self.handles.quorum.clone());
+        let check = StrayCheck::new(
+            config,
+            self.handles.quorum.clone(),
+            self.handles.relay_client.metadata.clone(),
+        );
         let listeners = self.block_on_unless_stopped(check.clone().admit(listeners))?;
         task::spawn_on(
             &self.runtime,

@@ -10,6 +10,7 @@ use ottla_telemetry::problems::{Code, Problem, Reporter};
 
 use super::{Ending, StopChannel, names};
 use crate::config::{NodeConfig, Peer};
+use crate::metadata::{Publisher, is_internal};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
@@ -20,14 +21,16 @@ pub(super) struct StrayCheck {
     /// The nodes of `--peers` or `--join`.
     listed: Vec<Peer>,
     directories: String,
+    metadata: Publisher,
 }
 
 impl StrayCheck {
-    pub(super) fn new(config: &NodeConfig, quorum: QuorumHandle) -> Self {
+    pub(super) fn new(config: &NodeConfig, quorum: QuorumHandle, metadata: Publisher) -> Self {
         Self {
             quorum,
             listed: [&config.peers[..], &config.membership.join].concat(),
             directories: listed(config.storage.dirs.iter().map(|it| it.display())),
+            metadata,
         }
     }
 
@@ -44,16 +47,32 @@ impl StrayCheck {
         }
         drop(listeners);
         self.quorum.refuse_joins();
+        self.quorum.apply_own_log().await;
         loop {
             tracing::error!(
-                "this node serves no clients: its data belong to a cluster of its own, but the nodes at {} belong to another one that \
-                 expects this node. That happens if a node starts once before it has its settings. To join them, stop this node, move \
-                 the contents of {} elsewhere, and start it again. Keep those files if clients may have written to this node; a node \
-                 with other ports and no peers can serve them",
+                "this node serves no clients: its data belong to a cluster of its own, with {}, but the nodes at {} belong to \
+                 another one that expects this node. It assumes that their cluster is the real one, and that this node started \
+                 once before it had its settings. To join them, stop this node, move the contents of {} elsewhere, and start it \
+                 again. Keep those files if clients may have written to this node; a node with other ports and no peers can serve \
+                 them. If this node has the real records, leave its files in place: stop the other nodes, move the contents of \
+                 their data directories elsewhere, restart this node, and then start them again",
+                self.describe_topics(),
                 listed(&strangers.addresses),
                 self.directories
             );
             tokio::time::sleep(REMINDER_INTERVAL).await;
+        }
+    }
+
+    fn describe_topics(&self) -> String {
+        let image = self.metadata.image();
+        let mut names: Vec<_> = image.topics().iter().map(|it| it.name()).collect();
+        names.retain(|name| !is_internal(name));
+        names.sort_unstable();
+        match names[..] {
+            [] => "no topics".to_owned(),
+            [name] => format!("the topic {name}"),
+            _ => format!("the topics {}", listed(names)),
         }
     }
 

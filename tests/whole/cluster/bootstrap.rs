@@ -11,7 +11,7 @@ use ottla_jepsen::launch::NodeCommand;
 use rustix::process::Signal;
 
 use crate::lab::problems::Health as _;
-use crate::lab::run::signal;
+use crate::lab::run::{run_against, signal};
 use crate::lab::{IDS, Lab, OTTLA, PATIENCE, at, free_address, free_addresses, named, until};
 
 /// Long enough for a node that would begin a second cluster to do so.
@@ -189,7 +189,9 @@ fn a_replacement_that_once_started_alone_serves_no_client() {
             "--data",
         ])
         .arguments([lab.data(3)]);
-    alone.clone().start().unwrap().stop().unwrap();
+    let mistaken = alone.clone().start().unwrap();
+    run_against(&address.to_string(), "topic create orders", "").succeeded();
+    mistaken.kill().unwrap();
     let own_cluster = lab.cluster_of(3);
     let [first, second, own] = [0, 1, 2].map(|index| lab.quorum[index].to_string());
     for (peers, are_others_late) in [
@@ -213,7 +215,12 @@ fn a_replacement_that_once_started_alone_serves_no_client() {
             lab.spawn(2);
             lab.until_ready();
         }
-        assert!(stray.says(&["this node serves no clients"], PATIENCE));
+        let words = [
+            "this node serves no clients",
+            "with the topic orders",
+            "If this node has the real records",
+        ];
+        assert!(stray.says(&words, PATIENCE));
         assert!(std::net::TcpStream::connect(address).is_err());
         lab.until_problem("peer-foreign", "address:");
         if !are_others_late {
