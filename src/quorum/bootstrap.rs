@@ -4,6 +4,7 @@
 //! - To avoid a second cluster, a node creates a cluster only if *every* peer has answered, has the
 //!   same `--peers`, and knows of no quorum. A peer that stores committed entries reports a quorum,
 //!   so a new, empty quorum never replaces those entries.
+//! - A node that has lost its metadata reports a quorum too, and never creates one (invariant Q5).
 //! - Only the node with the lowest id creates the cluster.
 //! - Peers that are listed without ids report their own ids. A host name can resolve differently on
 //!   each machine, so the nodes also check that they have all found the same ids at the same
@@ -85,6 +86,8 @@ pub(super) enum WaitReason {
     /// A member of an existing cluster is contacting this node, so no new cluster may be created.
     /// The values are that member's id and IP.
     Called(BrokerId, core::net::IpAddr),
+    /// This node has partition logs but no metadata, so it may only join a quorum.
+    MetadataLost,
 }
 
 /// Returns the peer list with each missing node id filled in from that peer's response. Returns
@@ -130,6 +133,9 @@ pub(super) fn decide_next_step(me: &Hello, responses: &[PeerResponse]) -> Bootst
     let is_initialized = others().any(|(_, hello)| hello.is_initialized);
     if let Some(cluster) = cluster.filter(|_| is_initialized) {
         return BootstrapStep::Join { cluster };
+    }
+    if me.is_initialized {
+        return BootstrapStep::Wait(WaitReason::MetadataLost);
     }
     let strangers = others().filter(|(_, hello)| hello.incarnation != me.incarnation);
     let strangers: Vec<_> = strangers.map(|(_, hello)| hello.node).collect();
@@ -258,6 +264,12 @@ impl fmt::Display for WaitReason {
                  cluster. To join the existing cluster, start this node with --join and the quorum address of node {node} \
                  instead of --peers. If that cluster has lost its voters, see `ottla quorum recover --help`. To create a \
                  new cluster, stop the nodes of the old one"
+            ),
+            Self::MetadataLost => f.write_str(
+                "this node has partitions but not the cluster's metadata, so it creates no new cluster, and waits to copy \
+                 them from the quorum's leader. If there is no leader, start the nodes that have the metadata. On a node \
+                 that lacks them, list the directory that contains `raft` first in --data again, and check that its disk \
+                 is mounted. If a majority of the voters has lost them for good, see `ottla quorum recover --help`",
             ),
             Self::Lowest(peer) => write!(f, "waiting for node {peer} to create the cluster"),
         }
@@ -389,6 +401,20 @@ mod tests {
         assert_eq!(
             next_step_in_three_node_cluster(empty_node_hello(1), &[empty_node_hello(2)]),
             wait
+        );
+    }
+
+    /// Invariant Q5.
+    #[test]
+    fn a_node_that_has_lost_its_metadata_joins_a_quorum_but_creates_none() {
+        let empty = [empty_node_hello(2), empty_node_hello(3)];
+        assert_eq!(
+            next_step_in_three_node_cluster(member_hello(1), &empty),
+            BootstrapStep::Wait(WaitReason::MetadataLost)
+        );
+        assert_eq!(
+            next_step_in_three_node_cluster(member_hello(1), &[member_hello(2)]),
+            BootstrapStep::Join { cluster: CLUSTER }
         );
     }
 

@@ -27,8 +27,8 @@ pub const IMPORTED_METADATA_FILE: &str = "imported-metadata";
 
 impl QuorumStartup {
     /// At the first start after an import or restore, creates the quorum or waits until another
-    /// node has done so. Otherwise does nothing.
-    pub(super) async fn bootstrap_after_import(&self) -> Result<(), QuorumError> {
+    /// node has done so. Otherwise does nothing, and returns false.
+    pub(super) async fn bootstrap_after_import(&self) -> Result<bool, QuorumError> {
         let disk = &*self.config.disk;
         let dir = &self.config.log_dir;
         let path = dir.with_file_name(IMPORTED_METADATA_FILE);
@@ -37,7 +37,7 @@ impl QuorumStartup {
             source,
         };
         let file = match disk.open_to_read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             file => file.map_err(failed)?,
         };
         self.listener_state.set_newly_imported();
@@ -49,7 +49,8 @@ impl QuorumStartup {
         }
         disk.remove(&path)
             .and_then(|()| disk.sync_dir(path.parent().unwrap_or_else(|| Path::new("."))))
-            .map_err(failed)
+            .map_err(failed)?;
+        Ok(true)
     }
 
     /// Waits until it is clear which node creates the quorum. If this node must create it, returns

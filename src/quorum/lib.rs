@@ -81,6 +81,8 @@ const PEER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const CLUSTER_CREATION_DELAY: Duration = Duration::from_millis(600);
 /// How often a node that is waiting for its quorum repeats the warning about that wait.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// A running quorum admits a node that has lost its metadata within this time.
+const METADATA_ARRIVAL_PATIENCE: Duration = Duration::from_secs(3);
 /// How long a shutdown waits for the calls in flight on the quorum listener.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 /// The maximum frame size on the quorum listener. It fits a forwarded client request of the default
@@ -125,6 +127,12 @@ pub trait ClusterIdentity: Send + Sync {
     /// # Errors
     /// The write failed.
     fn note_quorum_log(&self) -> Result<(), Box<dyn Error + Send + Sync>>;
+
+    /// Whether the data directories hold any partition's log. Such a node has belonged to a quorum,
+    /// unless it was just imported or restored.
+    fn has_partition_logs(&self) -> bool {
+        false
+    }
 
     /// The voter id that [`ClusterIdentity::replace_voter`] stored after this node lost its Raft
     /// log. `None` if there is no such id, in which case the quorum identifies the node by its
@@ -292,6 +300,17 @@ pub enum QuorumError {
     /// Raft had a fatal error during the node's startup.
     #[error("the metadata quorum stopped: {0}")]
     Fatal(#[from] ottla_raft::Fatal),
+    /// A node without peers has partition logs, but no metadata that describe them.
+    #[error(
+        "the data directories hold partitions, but {dir} lacks the cluster's metadata, so this node does not start as a new, \
+         empty cluster. List the directory that contains `raft` first in --data again, and check that its disk is mounted. \
+         To move it, copy that whole directory (see docs/cluster.md). If it is lost for good, run `ottla quorum recover \
+         --adopt-all` with this node's flags"
+    )]
+    MetadataLost {
+        /// The directory in which the quorum's log was expected.
+        dir: PathBuf,
+    },
 }
 
 /// This node's running member of the quorum, with its listener and background tasks.
@@ -412,6 +431,7 @@ pub async fn start_with_join_support(
         peer_poller,
         seeds: join_client.seeds.clone(),
         raft: None,
+        must_join: false,
     };
     let raft = startup.run(machine).await?;
     let me = startup.listener_state.hello();
@@ -522,6 +542,9 @@ struct QuorumStartup {
     /// The addresses of `--join`.
     seeds: Vec<Peer>,
     raft: Option<Raft>,
+    /// Whether a quorum must exist already, because this node has partition logs that no import or
+    /// restore has brought.
+    must_join: bool,
 }
 
 impl QuorumStartup {
@@ -534,24 +557,35 @@ impl QuorumStartup {
         if me.is_initialized && is_alone {
             return Err(QuorumError::LogElsewhere { dir });
         }
+        let is_imported = me.cluster.is_some()
+            && me.incarnation.is_some()
+            && self.bootstrap_after_import().await?;
+        self.must_join = self.config.identity.has_partition_logs() && !is_imported;
         if let Some(cluster) = me.cluster {
-            if me.incarnation.is_some() {
-                self.bootstrap_after_import().await?;
-            }
             self.handle_damaged_log().await?;
+            if self.must_join && is_alone && !self.has_log()? {
+                return Err(QuorumError::MetadataLost { dir });
+            }
             let raft = self
                 .start_raft(cluster, me.incarnation, &mut machine)
                 .await?;
             if raft.is_initialized().await? {
                 return Ok(raft);
             }
-            match (self.listener_state.hello().is_initialized, is_alone) {
+            let has_lost_log = me.is_initialized || self.config.identity.voter().is_some();
+            match (has_lost_log, is_alone) {
                 (true, true) => return Err(QuorumError::LogLost { dir }),
                 (true, false) => return Ok(raft),
                 (false, _) => {}
             }
         } else if is_alone && self.has_log()? {
             return Err(QuorumError::IdentityLost { dir });
+        }
+        if self.must_join {
+            if is_alone {
+                return Err(QuorumError::MetadataLost { dir });
+            }
+            self.listener_state.set_initialized();
         }
         if !self.seeds.is_empty() {
             return self.join(&self.seeds.clone(), &mut machine).await;
@@ -722,11 +756,15 @@ impl QuorumStartup {
             .note_quorum_log()
             .map_err(QuorumError::Bind)?;
         self.listener_state.set_cluster(cluster, incarnation);
-        if self.config.identity.voter().is_some() {
-            // A node stores a voter id only after it has lost its quorum log, so the quorum must
-            // already exist. Tell the peers so. Otherwise they could create the cluster a second
-            // time if all nodes have lost their logs.
+        let lacks_metadata = self.must_join && !raft.is_initialized().await?;
+        if lacks_metadata || self.config.identity.voter().is_some() {
+            // A node stores a voter id only after it has lost its quorum log, so in both cases the
+            // quorum must already exist. Tell the peers so. Otherwise they could create the cluster
+            // a second time if all nodes have lost their logs.
             self.listener_state.set_initialized();
+        }
+        if lacks_metadata {
+            task::spawn(warn_until_metadata_arrive(raft.clone()));
         }
         self.peer_poller
             .connections
@@ -735,6 +773,15 @@ impl QuorumStartup {
         self.listener_state.set_raft(raft.clone());
         self.raft = Some(raft.clone());
         Ok(raft)
+    }
+}
+
+/// Tells the operator how to go on while no leader calls a node that has lost its metadata.
+async fn warn_until_metadata_arrive(raft: Raft) {
+    tokio::time::sleep(METADATA_ARRIVAL_PATIENCE).await;
+    while matches!(raft.is_initialized().await, Ok(false)) {
+        tracing::warn!("{}", WaitReason::MetadataLost);
+        tokio::time::sleep(WARNING_INTERVAL).await;
     }
 }
 

@@ -233,6 +233,8 @@ impl ListenerState {
     async fn hello_for_response(&self) -> Option<Hello> {
         let hello = self.hello();
         let is_initialized = match self.0.raft.get() {
+            // Peers ignore a quorum without a cluster id, but they wait for a silent node.
+            _ if hello.is_initialized && hello.cluster.is_none() => return None,
             _ if hello.is_initialized => true,
             Some(raft) => self.has_quorum(raft).await,
             None if self.0.is_newly_imported.load(Ordering::Relaxed) => false,

@@ -13,6 +13,7 @@ mod joining;
 mod kept;
 mod leaving;
 mod loggers;
+mod lost_metadata;
 mod members;
 mod moves;
 mod recovery;

@@ -11,7 +11,7 @@ mod host;
 mod http_listener;
 mod monitoring;
 mod names;
-mod refused_starts;
+pub(crate) mod refused_starts;
 mod replaced_disk;
 mod settings;
 mod systemd;

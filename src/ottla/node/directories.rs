@@ -336,6 +336,10 @@ impl ClusterIdentity for DiskIdentity {
         Ok(self.metadata_dir.set_note(QUORUM_LOG_KEY, "begun")?)
     }
 
+    fn has_partition_logs(&self) -> bool {
+        self.dirs.iter().any(|dir| dir.log_count() > 0)
+    }
+
     fn voter(&self) -> Option<Uuid> {
         let id: LogId = self.metadata_dir.note(QUORUM_VOTER_KEY)?.parse().ok()?;
         Some(id.uuid())
