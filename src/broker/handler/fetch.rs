@@ -19,8 +19,8 @@
 //! - Invariant R7: a consumer gets only records below the high watermark or, with `read_committed`,
 //!   below the last stable offset. These two offsets are taken from the same view of the partition
 //!   as the records, so they are consistent.
-//! - Stock consumers get no batches without records, and no error from a closed log or a hole
-//!   (`read::stock`).
+//! - Stock consumers get no batches without records, and no error from a hole (`read::stock`). For
+//!   a log that is still closed, they get `NotLeaderOrFollower`.
 //! - If `replica.selector.class` enables it, a consumer that names its rack may be redirected to a
 //!   replica in that rack, where it reads committed records (KIP-392).
 //!

@@ -39,7 +39,8 @@ pub(super) fn refuse(cx: &Context, error_code: ErrorCode) -> Reply {
 }
 
 /// Encodes the response, and records in the session which offsets were sent to the client.
-pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, results: FetchResults) -> Reply {
+pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, mut results: FetchResults) -> Reply {
+    results.adapt_errors_to(&admitted.fetch);
     let session_id = match admitted.mode {
         SessionMode::Sessionless => 0,
         SessionMode::WantsSession => create_session(cx, admitted),

@@ -189,6 +189,19 @@ impl FetchResults {
         self.partitions.push(found);
     }
 
+    /// Gives a stock consumer `NotLeaderOrFollower` for a closed log, as Kafka does while it loads a
+    /// log. Some libraries fail at [`LOG_OPENING_ERROR`], and an answer without an error would need
+    /// offsets. Call this only for the response, because the new code would end a wait.
+    pub(super) fn adapt_errors_to(&mut self, fetch: &Fetch) {
+        if self.is_opening && fetch.is_stock_consumer {
+            for read in &mut self.partitions {
+                if has_log_opening_error(read) {
+                    read.error_code = ErrorCode::NotLeaderOrFollower;
+                }
+            }
+        }
+    }
+
     pub(super) fn file_ranges(&self) -> impl Iterator<Item = &FileRange> {
         self.partitions
             .iter()
@@ -295,7 +308,7 @@ impl Source<'_> {
 }
 
 /// The error code for a partition whose log is not open yet. Followers and ottla's own client retry
-/// after it. Kafka never gives this code to a consumer, and some libraries fail at it.
+/// after it. Stock consumers get another code: see [`FetchResults::adapt_errors_to`].
 const LOG_OPENING_ERROR: ErrorCode = ErrorCode::OffsetNotAvailable;
 
 fn has_log_opening_error(read: &PartitionRead) -> bool {
@@ -365,11 +378,7 @@ pub(super) fn read_partition(
         View::Closed => {
             replica.ask_open();
             results.is_opening = true;
-            if fetch.is_stock_consumer {
-                PartitionRead::without_records(Offsets::NONE)
-            } else {
-                PartitionRead::error(LOG_OPENING_ERROR)
-            }
+            PartitionRead::error(LOG_OPENING_ERROR)
         }
     }
 }

@@ -384,7 +384,8 @@ fn a_fetch_returns_less_than_min_bytes_after_max_wait() {
 
 /// Regression: one partition whose log could not be opened delayed every fetch by 2 s, even if
 /// `min_bytes` were available. A delayed follower fetch in turn delayed the acknowledgements to
-/// producers of the other partitions.
+/// producers of the other partitions. Later the closed log had no error and a high watermark of -1,
+/// so a job that read up to the high watermark ended early.
 #[test]
 fn a_closed_log_does_not_delay_the_other_partitions() {
     with_test_node(&[], |world| async move {
@@ -407,8 +408,7 @@ fn a_closed_log_does_not_delay_the_other_partitions() {
             panic!("{response:?}");
         };
         assert_eq!(PartitionSummary::of(full).bytes, batch.len());
-        assert_eq!(closed.error_code, ErrorCode::None);
-        assert_eq!(closed.high_watermark, -1);
+        assert_eq!(closed.error_code, ErrorCode::NotLeaderOrFollower);
     });
 }
 
