@@ -57,6 +57,7 @@ mod table;
 pub mod tiering;
 mod trace;
 pub mod transactions;
+mod unfinished;
 mod world;
 
 pub use count::Counts;

@@ -48,11 +48,11 @@ pub(super) enum Next {
 }
 
 impl Controller {
-    pub(super) fn new(term: u64, session: Duration) -> Self {
+    pub(super) fn new(term: u64, settings: &Settings) -> Self {
         Self {
             term,
             is_active: false,
-            sessions: Sessions::new(session),
+            sessions: Sessions::with_settings(settings),
             waiting: VecDeque::new(),
             in_flight: None,
             balance_at: MonoMillis::ZERO,
@@ -141,6 +141,7 @@ impl Controller {
         let commands = self.waiting.iter();
         let count = commands.take_while(|next| group.add(&next.command)).count();
         let decided = group.decided();
+        self.sessions.await_last_leaders(now, &decided);
         let next = if decided.needs_barrier() {
             Next::Barrier
         } else if decided.records.is_empty() {

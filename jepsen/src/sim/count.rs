@@ -49,6 +49,7 @@ pub(super) const KINDS: &[&str] = &[
     "start with a write-ahead log",
     "disk replaced",
     "failed sync",
+    "page cache kept after a failed sync",
     "clean stop",
     "restart",
     "process paused",

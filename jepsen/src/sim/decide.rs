@@ -14,6 +14,7 @@ use super::controller::{Controller, InFlight, Next};
 use super::node::position;
 use super::quorum::Proposal;
 use super::rules::check_seen;
+use super::unfinished::check_unclean_elections;
 use super::world::{Event, World};
 
 const BALANCE_EVERY: Duration = Duration::from_millis(700);
@@ -34,7 +35,6 @@ impl World<'_> {
         }
         let now = self.mono();
         let all = self.quorum.len();
-        let session = self.settings.session_timeout;
         let Some(machine) = self.nodes.get_mut(node) else {
             return Ok(());
         };
@@ -47,7 +47,7 @@ impl World<'_> {
         process.applied_index = all;
         let image = process.publisher.image();
         self.quorum.check(&image, all)?;
-        let mut controller = Controller::new(term, session);
+        let mut controller = Controller::new(term, &self.settings);
         let first = first_records(&self.settings, &image);
         controller.is_active = first.is_empty();
         controller.sessions.activate(now, &image);
@@ -121,19 +121,19 @@ impl World<'_> {
     }
 
     /// Decides the commands that wait at this node, if it is the active controller.
-    pub(super) fn decide(&mut self, node: usize) {
+    pub(super) fn decide(&mut self, node: usize) -> Result<(), Violation> {
         let now = self.mono();
         let number = self.number();
         let seed = (u128::from(self.rng.next_u64()) << 64) | u128::from(self.rng.next_u64());
         let settings = self.settings.clone();
         let committed = self.quorum.len();
         let Some(process) = self.process(node) else {
-            return;
+            return Ok(());
         };
         let behind = committed - process.applied_index;
         let image = process.publisher.image();
         let Some(controller) = process.controller.as_mut().filter(|c| c.is_active) else {
-            return;
+            return Ok(());
         };
         match controller.decide(now, &settings, &image, behind, number, seed) {
             Some(Next::Barrier) => {
@@ -144,9 +144,15 @@ impl World<'_> {
                 let applied = Some(Applied::Done(image.version()));
                 self.schedule_on(node, 0, Event::Decided(number, applied));
             }
-            Some(Next::Propose(records)) => self.propose(node, number, &image, records),
+            Some(Next::Propose(records)) => {
+                let calls = controller.in_flight.iter().flat_map(|it| &it.calls);
+                let commands: Vec<_> = calls.map(|it| &it.command).collect();
+                check_unclean_elections(&image, &commands, &records)?;
+                self.propose(node, number, &image, records);
+            }
             None => {}
         }
+        Ok(())
     }
 
     pub(super) fn propose(

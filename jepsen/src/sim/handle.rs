@@ -171,11 +171,11 @@ impl World<'_> {
     }
 
     /// Serves the requests that a node's components have queued, as the real node's tasks would.
-    pub(super) fn tidy(&mut self, node: usize) {
+    pub(super) fn tidy(&mut self, node: usize) -> Result<(), Violation> {
         let delay = self.rng.below(self.plan.shape.disk_delay) + 1 + self.nodes[node].disk_slowness;
         let now = self.mono();
         let Some(process) = self.process(node) else {
-            return;
+            return Ok(());
         };
         process.work();
         while let Ok(order) = process.orders.try_recv() {
@@ -199,6 +199,6 @@ impl World<'_> {
         if is_disk_due {
             self.schedule_on(node, delay, Event::Disk);
         }
-        self.decide(node);
+        self.decide(node)
     }
 }

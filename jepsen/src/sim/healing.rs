@@ -57,14 +57,12 @@ impl Simulated for HealingPlan {
         let mut rng = Rng::new(!seed);
         plan.shape.heals = true;
         plan.shape.racks = if rng.chance(80) { 3 } else { 0 };
-        plan.shape.min_insync = 2;
-        plan.shape.is_unclean_allowed = false;
         // Each new controller begins to wait again, so these histories have fewer other faults.
         let kept_percent = 5 + rng.below(40);
         for planned in &mut plan.events {
             let is_rare =
                 is_fault(planned.act) || matches!(planned.act, Act::Start(_) | Act::Move { .. });
-            if planned.act == Act::ElectUncleanly || (is_rare && !rng.chance(kept_percent)) {
+            if is_rare && !rng.chance(kept_percent) {
                 planned.act = Act::Produce {
                     partition: 0,
                     to_all: true,
@@ -118,7 +116,8 @@ impl World<'_> {
     /// A node dies only if no record depends on it, and if its rack keeps a node.
     pub(super) fn die(&mut self, node: usize) {
         let is_beside_dead = self.dead.iter().any(|other| other % 3 == node % 3);
-        if is_beside_dead || self.dead.len() == DEATHS_MAX || !self.may_degrade(node, true) {
+        let is_needed = !self.may_degrade(node, true) && !self.has_stand_ins(node);
+        if is_beside_dead || self.dead.len() == DEATHS_MAX || is_needed {
             return;
         }
         self.lose_disk(node);
@@ -128,6 +127,16 @@ impl World<'_> {
             "second node dead for good"
         });
         self.dead.insert(node);
+    }
+
+    /// Whether no node is short of records, and every partition has another replica in sync. With
+    /// `min.insync.replicas=1`, only this shows that no record depends on the node.
+    fn has_stand_ins(&self, node: usize) -> bool {
+        let image = self.quorum.image();
+        let mut partitions = image.topics().iter().flat_map(|it| it.partitions());
+        self.degraded.is_empty()
+            && self.armed.is_empty()
+            && partitions.all(|(_, it)| it.isr.iter().any(|id| *id != broker(node)))
     }
 
     pub(super) fn has_dead_replica(&self, partition: &PartitionImage) -> bool {

@@ -18,6 +18,8 @@ pub(super) enum Ending {
     PowerCut,
     /// It stopped cleanly.
     Clean,
+    /// It exits after a failed sync. Its page cache stays, with bytes that the disk lacks.
+    FailedSync,
 }
 
 impl World<'_> {
@@ -76,14 +78,17 @@ impl World<'_> {
         if machine.process.is_none() {
             return;
         }
-        // The power may have failed in the middle of a call, even during a clean stop. The contents
-        // of a disk that failed to sync are unknown too.
-        let ending = if machine.has_failed() {
+        // The power may have failed in the middle of a call, even during a clean stop. After a
+        // failed sync, either the process or the whole machine restarts.
+        let ending = if !machine.has_failed() {
+            ending
+        } else if machine.has_lost_power() || ending == Ending::PowerCut || seed.is_multiple_of(4) {
             Ending::PowerCut
         } else {
-            ending
+            Ending::FailedSync
         };
-        self.oracle.leave(machine, node, ending != Ending::PowerCut);
+        let is_whole = matches!(ending, Ending::Killed | Ending::Clean);
+        self.oracle.leave(machine, node, is_whole);
         machine.end();
         self.deferred.remove(&node);
         match ending {
@@ -100,6 +105,11 @@ impl World<'_> {
             Ending::Killed => {
                 machine.disk.kill();
                 self.counts.add("process killed");
+            }
+            Ending::FailedSync => {
+                machine.disk.kill();
+                self.counts.add("page cache kept after a failed sync");
+                self.degraded.insert(node);
             }
             Ending::Clean => machine.disk.kill(),
         }
@@ -129,7 +139,7 @@ impl World<'_> {
     /// Ends the process of a node whose only directory has failed, and schedules its restart.
     pub(super) fn note_failure(&mut self, node: usize) {
         if self.nodes.get(node).is_some_and(Node::has_failed) {
-            self.end(node, Ending::PowerCut);
+            self.end(node, Ending::FailedSync);
             let after = 20 + self.rng.below(400);
             self.schedule_on(node, after, Event::Restart);
         }

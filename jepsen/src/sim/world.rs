@@ -500,7 +500,7 @@ impl<'p> World<'p> {
     }
 
     fn after(&mut self, node: usize) -> Result<(), Violation> {
-        self.tidy(node);
+        self.tidy(node)?;
         self.tell_of_replicas(node);
         self.note_torn_journal(node);
         {
