@@ -141,6 +141,9 @@ struct Operator<'a> {
     /// The last copy of the active site's disks, until the other site takes over.
     snapshot: Option<Snapshot>,
     faults: Faults,
+    /// Whether a node's clock has ever been ahead. The transaction markers of that time keep its
+    /// timestamps.
+    had_clock_ahead: bool,
     is_upgraded: bool,
     /// Whether the release under test has a schema registry.
     knows_schemas: bool,
@@ -173,6 +176,7 @@ impl<'a> Operator<'a> {
             mirror: Mirror::default(),
             snapshot: None,
             faults: Faults::default(),
+            had_clock_ahead: false,
             is_upgraded: !plan.has(Feature::OlderRelease),
             knows_schemas: false,
             topics: BTreeMap::new(),
@@ -210,7 +214,7 @@ impl<'a> Operator<'a> {
     }
 
     fn play_step(&mut self, kind: Kind, seed: u64, outcome: &mut Outcome) -> Result<()> {
-        if !self.faults.admit(kind) {
+        if !self.faults.admit(kind, self.plan) {
             self.audit()?;
         }
         self.rng = Rng::new(seed);

@@ -28,6 +28,11 @@ const SETTINGS: [&[&str]; 6] = [
     &["leader.imbalance.check.interval.seconds=5"],
 ];
 
+/// With one of these settings, two faults together may rightly lose records.
+const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable=true";
+const MINIMUM_OF_ONE: &str = "min.insync.replicas=1";
+const MINIMUM_OF_THREE: &str = "min.insync.replicas=3";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(super) enum Feature {
     /// Each cluster has three nodes instead of one.
@@ -147,6 +152,15 @@ impl Kind {
             self,
             Self::PowerCut | Self::Blackout | Self::LostDisk | Self::DamagedFiles | Self::OldDisk
         )
+    }
+
+    /// Whether the fault can take a replica of the active cluster out of its ISR.
+    pub(super) fn disturbs_replication(self) -> bool {
+        self.is_fault()
+            && !matches!(
+                self,
+                Self::WrongClock | Self::StoreOutage | Self::LostObject | Self::StandbyCrash
+            )
     }
 
     pub(super) const fn needs_a_lossy_disk(self) -> bool {
@@ -313,14 +327,29 @@ impl Plan {
                 .into_iter()
                 .map(|kind| Line::Step(kind, rng.below(1000))),
         );
-        // This comes last, because proofs rely on the other lines of particular seeds.
+        // These come last, because proofs rely on the other lines of particular seeds.
         if rng.chance(Feature::Healing.percent()) && Feature::Healing.fits(&plan) {
             let death = Line::Step(Kind::LoseNode, rng.below(1000));
             plan.lines
                 .insert(plan.lines.len() - rng.index(STEPS), death);
             plan.lines.insert(0, Line::Feature(Feature::Healing));
         }
+        if plan.has(Feature::Replication) {
+            let unclean = rng.chance(30).then_some(UNCLEAN_ELECTIONS);
+            let minimum = pick(&[MINIMUM_OF_ONE, MINIMUM_OF_THREE], &mut rng);
+            let minimum = minimum.filter(|_| rng.chance(40));
+            for pair in unclean.into_iter().chain(minimum) {
+                plan.lines.insert(0, Line::Setting(pair.to_owned()));
+            }
+        }
         plan
+    }
+
+    /// Whether the settings give up records if two faults disturb the replication at once.
+    pub(super) fn survives_only_one_fault(&self) -> bool {
+        [UNCLEAN_ELECTIONS, MINIMUM_OF_ONE]
+            .iter()
+            .any(|pair| self.lines.contains(&Line::Setting((*pair).to_owned())))
     }
 
     pub(super) fn has(&self, feature: Feature) -> bool {
@@ -436,6 +465,16 @@ mod tests {
             kinds.extend(plan.steps().map(|(kind, _)| kind));
         }
         assert_eq!(Vec::from_iter(kinds), Kind::value_variants());
+    }
+
+    #[test]
+    fn healing_meets_unclean_elections_and_each_minimum() {
+        let plans: Vec<_> = (0..100).map(Plan::draw).collect();
+        for pair in [UNCLEAN_ELECTIONS, MINIMUM_OF_ONE, MINIMUM_OF_THREE] {
+            let setting = Line::Setting(pair.to_owned());
+            let meets = |plan: &Plan| plan.has(Feature::Healing) && plan.lines.contains(&setting);
+            assert!(plans.iter().any(meets), "{pair}");
+        }
     }
 
     /// Each of these sequences exposes a bug of mirrors that other sequences miss.

@@ -11,7 +11,7 @@ use super::differences::Named;
 use super::mirrors::MIRROR;
 use super::{Operator, PATIENCE};
 use crate::fault::lifetime::command::{items, number, string};
-use crate::fault::lifetime::ledger::Rule;
+use crate::fault::lifetime::ledger::{Rule, Truth};
 use crate::fault::lifetime::topics::{self, Topic};
 use crate::fault::lifetime::{Deadline, pause};
 
@@ -143,6 +143,12 @@ impl Operator<'_> {
                     self.ottla(site, &format!("{command} --yes"))?;
                     self.name_lost(site, topic, partition.parse()?, 0, end.parse()?);
                 }
+                ["topic", "trim", topic, "-p", partition, "--to-offset", end]
+                    if self.had_clock_ahead && problems.contains("far in the future") =>
+                {
+                    self.ottla(site, &format!("{command} --yes"))?;
+                    self.note_trim(site, topic, partition.parse()?, end.parse()?);
+                }
                 _ => {}
             }
         }
@@ -155,6 +161,14 @@ impl Operator<'_> {
     fn name_lost(&self, site: usize, topic: &str, partition: i32, start: i64, end: i64) {
         if let Some(topic) = topics::find(topic).filter(|_| site == self.active) {
             self.ledger().name_lost(topic, partition, &(start..end));
+        }
+    }
+
+    /// The standby may keep the trimmed records for a while, so they only become uncertain.
+    fn note_trim(&self, site: usize, topic: &str, partition: i32, end: i64) {
+        if let Some(topic) = topics::find(topic).filter(|_| site == self.active) {
+            self.ledger()
+                .remove(topic, partition, &(0..end), Truth::Maybe);
         }
     }
 

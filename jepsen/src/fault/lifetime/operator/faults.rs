@@ -10,7 +10,7 @@ use super::Operator;
 use crate::fault::damage;
 use crate::fault::lifetime::ledger::Fact;
 use crate::fault::lifetime::pause;
-use crate::fault::lifetime::plan::{Kind, pick};
+use crate::fault::lifetime::plan::{Kind, Plan, pick};
 use crate::fault::lifetime::topics::SCRATCH;
 use crate::fault::network::{Direction, Port, Rejection};
 use crate::fault::plan::{Disk, Traffic};
@@ -47,9 +47,12 @@ pub(super) struct Faults {
 impl Faults {
     /// Whether a step may begin without an audit before it. Two wrong clocks, for example, would be
     /// a majority.
-    pub(super) fn admit(&self, kind: Kind) -> bool {
+    pub(super) fn admit(&self, kind: Kind, plan: &Plan) -> bool {
+        let is_one_too_many = plan.survives_only_one_fault() && kind.disturbs_replication();
         let clashes = |other: &Kind| {
-            *other == kind && kind != Kind::Kill || other.is_destructive() && kind.is_destructive()
+            *other == kind && kind != Kind::Kill
+                || other.is_destructive() && kind.is_destructive()
+                || other.disturbs_replication() && is_one_too_many
         };
         !kind.is_fault() || self.kinds.len() < FAULTS_MAX && !self.kinds.iter().any(clashes)
     }
@@ -92,6 +95,7 @@ impl Operator<'_> {
             Kind::WrongClock => {
                 let years = self.pick(&[2, 2, -2])?;
                 self.shell.note(format!("the clock jumps by {years} years"));
+                self.had_clock_ahead |= years > 0;
                 self.cluster.set_clock(node, years * YEAR_SECONDS)?;
             }
             Kind::WrongSettings => {
