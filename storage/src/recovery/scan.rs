@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::intact::next_intact_batch_position;
 use super::leftovers::{self, LogFileListing};
-use super::write_back::{Rewriter, is_intact_on_disk};
+use super::write_back::{Rewriter, store_if_only_cached};
 use super::{
     Fault, FileKind, LeaderEpoch, LogContext, LogState, Offset, OpenError, ReadError, RecoveredLog,
     ScanError, epochs,
@@ -444,10 +444,8 @@ fn apply_scan_result_to_files(
             scanned.size,
             at + 1 == count,
         )?;
-        if scanned.may_be_only_cached && !is_intact_on_disk(home, scanned.base, scanned.size)? {
-            let path = home.path(scanned.base, FileKind::Log);
-            scanned.file =
-                linked::replace_with_copy(&*home.fs, &path, &*scanned.file, scanned.size)?;
+        if scanned.may_be_only_cached {
+            scanned.file = store_if_only_cached(home, scanned.base, scanned.file, scanned.size)?;
         }
         if !skips_index_and_snapshot {
             // The scan added the entries in ascending order, so closing the index cannot fail.

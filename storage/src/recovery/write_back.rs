@@ -5,12 +5,12 @@
 //! (decision 0004). It writes the very bytes that it has checked, because the kernel may drop such a
 //! page at any moment.
 //!
-//! A segment is not rewritten if it has another hard link, or if the disk is almost full. It is then
-//! compared with the disk instead.
+//! The scan skips a segment that has another hard link, or whose disk is almost full. That segment
+//! is compared with the disk instead, and stored again only if they differ.
 
 use std::sync::Arc;
 
-use super::{Fault, FileKind, Offset, SegmentDir, open_segment_if_exists};
+use super::{Fault, FileKind, Offset, OpenError, ReadError, SegmentDir, open_segment_if_exists};
 use crate::fs::{File, try_enable_direct_io, write_all_at};
 use crate::segment::linked::{self, HardLinkStatus};
 use crate::segment::reader::BatchReader;
@@ -99,6 +99,36 @@ impl Rewriter {
         }
         Ok(())
     }
+}
+
+/// Stores the first `size` bytes of a segment that the scan has not rewritten, unless the disk has
+/// them. Returns the file to use from now on, which is a copy if the segment has another hard link.
+pub(super) fn store_if_only_cached(
+    home: &SegmentDir,
+    base: Offset,
+    file: Arc<dyn File>,
+    size: u64,
+) -> Result<Arc<dyn File>, OpenError> {
+    if is_intact_on_disk(home, base, size)? {
+        return Ok(file);
+    }
+    let path = home.path(base, FileKind::Log);
+    let links = linked::classify_hard_links(&*file, &path).map_err(Fault::from_io_error)?;
+    if links != HardLinkStatus::Own {
+        return Ok(linked::replace_with_copy(&*home.fs, &path, &*file, size)?);
+    }
+    let mut rewriter = Rewriter::new(home, base, Arc::clone(&file), 0)?;
+    rewriter.has_skipped = false;
+    let mut reader = BatchReader::new(&*file, size, CHUNK_BYTES);
+    let unreadable = |source| ReadError::Segment { base, source };
+    while let Some(batch) = reader.next().map_err(unreadable)? {
+        rewriter.add(batch.bytes())?;
+    }
+    if !rewriter.finish()? {
+        return Err(Fault::Full.into());
+    }
+    file.sync().map_err(Fault::Sync)?;
+    Ok(Arc::clone(&file))
 }
 
 /// Opens a segment for reads that bypass the page cache, if the file system allows that.
