@@ -201,10 +201,15 @@ impl Inquiry {
     }
 
     /// The command that elects leaders for up to `PARTITIONS_PER_REQUEST_MAX` partitions. `None` if
-    /// no partition is ready for an election.
+    /// no partition is ready for an election. The partitions take turns by the time, because the
+    /// controller skips those that wait for their last leader.
     pub fn due(&self, now: MonoMillis) -> Option<RecoverPartitions> {
         let image = self.image.as_ref()?;
-        let ready = self.leaderless.iter().filter_map(|(key, one)| {
+        let turn = usize::try_from(now.as_millis()).ok();
+        let first = turn.and_then(|it| it.checked_rem(self.len())).unwrap_or(0);
+        let all = self.leaderless.iter();
+        let in_turn = all.clone().skip(first).chain(all.take(first));
+        let ready = in_turn.filter_map(|(key, one)| {
             let waited = now.since(one.since);
             replica_to_elect(image, &one.partition, one.policy, &one.reports, waited)?;
             Some(PartitionLogs {

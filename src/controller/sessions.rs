@@ -151,10 +151,16 @@ impl Sessions {
         key: PartitionKey,
         leader: BrokerId,
     ) -> bool {
-        let now = self.heard_at;
-        let session = self.by_broker.get(&leader);
-        session.is_some_and(|it| it.deadline > now)
-            && self.last_leader_waits.holds(now, image, key, leader)
+        self.is_running(leader)
+            && self
+                .last_leader_waits
+                .holds(self.heard_at, image, key, leader)
+    }
+
+    /// Whether the broker's session has not expired. It may be fenced.
+    pub(crate) fn is_running(&self, broker: BrokerId) -> bool {
+        let session = self.by_broker.get(&broker);
+        session.is_some_and(|it| it.deadline > self.heard_at)
     }
 
     /// Starts a session for each new broker registration in the image, and drops the sessions of

@@ -15,7 +15,7 @@
 //!   without hearing from all members. Only these two cases are recorded as an unclean election,
 //!   which permits followers to truncate committed records.
 //! - The topic's setting does not let a copy that a move has left unfinished lead before all members
-//!   have reported (invariant R16). It may have hardly any records.
+//!   and all running replicas have reported (invariant R16). It may have hardly any records.
 //! - After a recovery of the metadata quorum, all surviving replicas are members, and only an
 //!   operator can end the wait for them.
 
@@ -224,13 +224,33 @@ pub(crate) fn replica_to_elect(
     }
 
     let best = ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())?;
-    let is_unfinished = is_unfinished_copy(
-        best,
+    let has_heard_all = all_members_answered && all_active_answered;
+    (policy.is_chosen || has_heard_all || !is_unfinished_in(partition, best)).then_some(best)
+}
+
+fn is_unfinished_in(partition: &PartitionImage, id: BrokerId) -> bool {
+    is_unfinished_copy(
+        id,
         &partition.adding_replicas,
         &partition.elr,
         &partition.last_known_elr,
-    );
-    (policy.is_chosen || all_members_answered || !is_unfinished).then_some(best)
+    )
+}
+
+/// Whether a replica's broker runs and has its directory, but is still fenced. Such a replica may
+/// have all records without being in the last known ELR, because it leaves that list when it returns
+/// after a hang and a restart.
+fn has_starting_replica(
+    image: &MetadataImage,
+    partition: &PartitionImage,
+    sessions: &Sessions,
+) -> bool {
+    partition.replicas.iter().any(|id| {
+        let found = image.brokers().find(*id).zip(partition.directory_of(*id));
+        sessions.is_running(*id)
+            && found
+                .is_some_and(|(broker, directory)| broker.is_fenced && broker.is_online(directory))
+    })
 }
 
 /// Returns the partitions of a `RecoverPartitions` command in which the election loses no
@@ -301,8 +321,13 @@ pub(super) fn recover_partitions(
             partition,
             command.is_chosen,
         );
-        if let Some(leader) = replica_to_elect(image, partition, policy, &logs.reports, logs.waited)
-        {
+        let is_too_early = |id: BrokerId| {
+            !command.is_chosen
+                && is_unfinished_in(partition, id)
+                && has_starting_replica(image, partition, sessions)
+        };
+        let best = replica_to_elect(image, partition, policy, &logs.reports, logs.waited);
+        if let Some(leader) = best.filter(|id| !is_too_early(*id)) {
             let elected = forced_election_records(
                 settings,
                 image,

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use ottla_metadata::ids::DIRECTORY_LOST;
 use ottla_metadata::image::{QuorumRecovery, SurvivingLog};
 use ottla_metadata::record::{Record, Resource};
 use ottla_metadata::schemas::{TOPIC, TOPIC_SETTINGS};
@@ -745,4 +746,39 @@ fn without_log_reports_only_an_operator_elects_an_unfinished_copy() {
         partitions: None,
     }));
     assert_eq!(leader(&world), Some(4));
+}
+
+/// Invariant R16. A replica leaves the last known ELR when it returns after a hang and a restart,
+/// although it probably has all records.
+#[test]
+fn an_unfinished_copy_also_waits_for_a_running_replica_that_is_no_longer_a_member() {
+    let copy = (4, 0, 10, true);
+    let mut world = world_with_unfinished_copy(FEATURE_MAX);
+    world.report_directory(1, DIRECTORY_LOST, "t").unwrap();
+    world.restart(1, true);
+    let home = registration(1).directories[0];
+    world.report_directory(1, home, "t").unwrap();
+    let partition = world.partition("t", 0);
+    assert!(partition.elr.is_empty() && partition.last_known_elr.is_empty());
+    assert_eq!(world.run_unclean_recovery(&[copy], MUCH_LATER), None);
+
+    // While the broker is fenced, only its session shows that it runs.
+    world.change_broker(1, BrokerState::Fenced);
+    let mut inquiry = Inquiry::default();
+    world.request_log_reports(&mut inquiry);
+    inquiry.hear(
+        MonoMillis::ZERO,
+        world.partition_key(),
+        world.log_report(copy),
+    );
+    let election = Command::RecoverPartitions(inquiry.due(MonoMillis::ZERO).unwrap());
+    world.sessions = Sessions::with_settings(&world.settings);
+    world.sessions.activate(MonoMillis::ZERO, &world.image);
+    for (after, expected) in [(Duration::ZERO, None), (MUCH_LATER, Some(broker(4)))] {
+        world
+            .sessions
+            .hear(MonoMillis::ZERO.saturating_add(after), &election);
+        world.run(election.clone());
+        assert_eq!(world.partition("t", 0).leader, expected);
+    }
 }
