@@ -48,12 +48,14 @@ impl QuorumHandle {
     }
 
     /// Waits until the only member of a quorum has applied its whole log. After a crash, it may do
-    /// so only once it has elected itself.
-    pub async fn apply_own_log(&self) {
-        let raft = &self.0.raft;
-        while raft.barrier().await.is_err() {
-            tokio::time::sleep(crate::PEER_POLL_INTERVAL).await;
-        }
+    /// so only once it has elected itself. Returns false if that does not happen within `limit`.
+    pub async fn apply_own_log(&self, limit: Duration) -> bool {
+        let applied = async {
+            while self.0.raft.barrier().await.is_err() {
+                tokio::time::sleep(crate::PEER_POLL_INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(limit, applied).await.is_ok()
     }
 
     /// Leaves all requests to join unanswered from now on, so that new nodes ask their next address.

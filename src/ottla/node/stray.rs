@@ -13,6 +13,7 @@ use crate::config::{NodeConfig, Peer};
 use crate::metadata::{Publisher, is_internal};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const OWN_LOG_TIMEOUT: Duration = Duration::from_secs(10);
 const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
 
 #[derive(Clone)]
@@ -47,16 +48,15 @@ impl StrayCheck {
         }
         drop(listeners);
         self.quorum.refuse_joins();
-        self.quorum.apply_own_log().await;
         loop {
+            let topics = self.describe_topics().await;
             tracing::error!(
-                "this node serves no clients: its data belong to a cluster of its own, with {}, but the nodes at {} belong to \
+                "this node serves no clients: its data belong to a cluster of its own, with {topics}, but the nodes at {} belong to \
                  another one that expects this node. It assumes that their cluster is the real one, and that this node started \
                  once before it had its settings. To join them, stop this node, move the contents of {} elsewhere, and start it \
                  again. Keep those files if clients may have written to this node; a node with other ports and no peers can serve \
                  them. If this node has the real records, leave its files in place: stop the other nodes, move the contents of \
                  their data directories elsewhere, restart this node, and then start them again",
-                self.describe_topics(),
                 listed(&strangers.addresses),
                 self.directories
             );
@@ -64,7 +64,10 @@ impl StrayCheck {
         }
     }
 
-    fn describe_topics(&self) -> String {
+    async fn describe_topics(&self) -> String {
+        if !self.quorum.apply_own_log(OWN_LOG_TIMEOUT).await {
+            return "topics that it cannot list now".to_owned();
+        }
         let image = self.metadata.image();
         let mut names: Vec<_> = image.topics().iter().map(|it| it.name()).collect();
         names.retain(|name| !is_internal(name));
