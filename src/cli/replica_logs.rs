@@ -158,57 +158,82 @@ pub(crate) async fn query_damaged(client: &Client, metadata: &Metadata) -> Answe
 }
 
 /// Describes every replica of these partitions, in the order of each partition's replicas.
+///
+/// A broker whose disk is missing creates an empty log if it is asked to open one, and the controller
+/// then stops waiting for the real log. So in a partition without a leader, an offline replica is
+/// opened only if it is the `candidate` that an operator is about to elect.
 pub(crate) async fn of_partitions(
     client: &Client,
     metadata: &Metadata,
     names: impl IntoIterator<Item = Name>,
+    candidate: Option<i32>,
 ) -> BTreeMap<Name, Vec<ReplicaLog>> {
     let mut found = BTreeMap::new();
     for (topic, partition) in names {
         let known = metadata.topics.get(&topic);
         let known = known.and_then(|known| known.partitions.get(&partition));
+        let is_awaited =
+            |id| known.is_some_and(|it| it.leader.is_none() && it.offline.contains(id));
         let replicas = known.iter().flat_map(|known| &known.replicas);
         let replicas = replicas.map(|broker| ReplicaLog {
             topic: topic.clone(),
             partition,
             broker: *broker,
-            state: if metadata.brokers.contains_key(broker) {
-                State::Opening
-            } else {
+            state: if !metadata.brokers.contains_key(broker) {
                 State::Down
+            } else if is_awaited(broker) && candidate != Some(*broker) {
+                State::Offline
+            } else {
+                State::Opening
             },
             ..ReplicaLog::default()
         });
         let replicas: Vec<_> = replicas.collect();
         found.insert((topic, partition), replicas);
     }
+    // The metadata list a damaged replica as offline too, and its broker can describe it.
+    describe_in_state(client, metadata, &mut found, State::Offline).await;
     let deadline = Instant::now() + OPEN_WITHIN.min(client.timeout());
-    loop {
-        let mut requests = BTreeMap::<_, DescribeLogsRequest>::new();
-        for log in found.values_mut().flatten() {
-            let topic = metadata.topics.get(&log.topic);
-            if let Some(topic) = topic.filter(|_| log.state == State::Opening) {
-                log.state = State::Unknown;
-                let request = requests.entry(log.broker).or_default();
-                request.open = true;
-                add(request, topic, log.partition);
-            }
-        }
-        let answers = query_each(client, requests).await;
-        let mut is_opening = false;
-        for log in answers.into_values().flatten().flat_map(|it| it.logs) {
-            is_opening |= log.state == State::Opening;
-            let replicas = found.get_mut(&(log.topic.clone(), log.partition));
-            let mut replicas = replicas.into_iter().flatten();
-            if let Some(slot) = replicas.find(|one| one.broker == log.broker) {
-                *slot = log;
-            }
-        }
-        if !is_opening || Instant::now() >= deadline {
-            return found;
-        }
+    while describe_in_state(client, metadata, &mut found, State::Opening).await
+        && Instant::now() < deadline
+    {
         sleep(RETRY_BACKOFF).await;
     }
+    found
+}
+
+/// Asks the brokers about the replicas in `found` that have this `state`. They open the logs only if
+/// it is `Opening`. Returns whether any of these replicas keeps its state.
+async fn describe_in_state(
+    client: &Client,
+    metadata: &Metadata,
+    found: &mut BTreeMap<Name, Vec<ReplicaLog>>,
+    state: State,
+) -> bool {
+    let mut requests = BTreeMap::<_, DescribeLogsRequest>::new();
+    for log in found.values_mut().flatten() {
+        let topic = metadata.topics.get(&log.topic);
+        if let Some(topic) = topic.filter(|_| log.state == state) {
+            log.state = State::Unknown;
+            let request = requests.entry(log.broker).or_default();
+            request.open = state == State::Opening;
+            add(request, topic, log.partition);
+        }
+    }
+    let answers = query_each(client, requests).await;
+    let mut is_any_kept = false;
+    for mut log in answers.into_values().flatten().flat_map(|it| it.logs) {
+        if log.state == State::Opening {
+            log.state = state;
+        }
+        is_any_kept |= log.state == state;
+        let replicas = found.get_mut(&(log.topic.clone(), log.partition));
+        let mut replicas = replicas.into_iter().flatten();
+        if let Some(slot) = replicas.find(|one| one.broker == log.broker) {
+            *slot = log;
+        }
+    }
+    is_any_kept
 }
 
 /// Asks the leaders about every partition of these tiered topics. Any broker knows the remote part

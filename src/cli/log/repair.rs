@@ -192,7 +192,7 @@ impl Repairs {
         let damaged = replica_logs::damaged(answers).into_iter();
         let names: BTreeSet<_> = damaged.map(|one| (one.topic, one.partition)).collect_tree();
         in_doubt.retain(|one| !names.contains(&(one.topic.clone(), one.partition)));
-        let described = replica_logs::of_partitions(client, metadata, names).await;
+        let described = replica_logs::of_partitions(client, metadata, names, None).await;
         let partitions = described.into_iter().map(|((topic, partition), replicas)| {
             let known = metadata.topics.get(&topic);
             Damaged {

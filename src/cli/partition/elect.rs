@@ -202,7 +202,7 @@ impl Elections {
         let conflicts = damaged.filter(|one| one.state == State::Conflict);
         names.extend(conflicts.map(|one| (one.topic, one.partition)));
         names.extend(options.topic.clone().zip(options.partition));
-        let described = replica_logs::of_partitions(client, metadata, names).await;
+        let described = replica_logs::of_partitions(client, metadata, names, options.replica).await;
         let partitions = described.into_iter().filter_map(|(name, replicas)| {
             let known = metadata.topics.get(&name.0)?.partitions.get(&name.1)?;
             let waiting = waits.get(&name);

@@ -83,6 +83,38 @@ fn an_operator_ends_the_wait_for_a_machine_that_is_gone() {
     );
 }
 
+/// Regression: the comparison made the broker create an empty log, so the controller no longer
+/// elected the real one when its disk was back.
+#[test]
+fn comparing_the_replicas_does_not_give_up_a_disk_that_is_missing() {
+    let mut lab = Lab::start_three();
+    create(&lab, &[1], &[]);
+    lab.run("produce t", &numbers(0..50));
+    let (data, away) = (lab.data(1), lab.path("away"));
+    let start_without_disk = |lab: &mut Lab| {
+        lab.stop(1);
+        std::fs::rename(&data, &away).unwrap();
+        lab.start_all();
+        until_listed(lab, |it| it["replicas"][0]["state"] == "offline");
+    };
+    start_without_disk(&mut lab);
+    lab.try_run("log repair t", "");
+    lab.stop(1);
+    lab.wipe(1);
+    std::fs::rename(&away, &data).unwrap();
+    lab.start_all();
+    let read = |lab: &Lab| {
+        lab.try_run("consume t --from-beginning --exit", "")
+            .stdout()
+    };
+    until_answer(|| read(&lab), |text| *text == numbers(0..50));
+
+    start_without_disk(&mut lab);
+    lab.run("partition elect t --replica 1 --yes", "");
+    lab.run("produce t", "new\n");
+    assert_eq!(read(&lab), "new\n");
+}
+
 /// R9: the follower keeps its committed records although the leader lacks them.
 #[test]
 fn a_conflict_lasts_until_an_operator_chooses_a_log() {
