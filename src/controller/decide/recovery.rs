@@ -224,8 +224,11 @@ pub(crate) fn replica_to_elect(
     }
 
     let best = ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())?;
-    let has_heard_all = all_members_answered && all_active_answered;
-    (policy.is_chosen || has_heard_all || !is_unfinished_in(partition, best)).then_some(best)
+    // If no member is left, their disks were replaced, and only an unclean election gives them up.
+    let has_member = logs.iter().any(|(_, log)| log.is_member);
+    let may_be_unfinished =
+        all_members_answered && all_active_answered && (has_member || policy.is_unclean_allowed);
+    (policy.is_chosen || may_be_unfinished || !is_unfinished_in(partition, best)).then_some(best)
 }
 
 fn is_unfinished_in(partition: &PartitionImage, id: BrokerId) -> bool {

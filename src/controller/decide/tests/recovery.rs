@@ -782,3 +782,21 @@ fn an_unfinished_copy_also_waits_for_a_running_replica_that_is_no_longer_a_membe
         assert_eq!(world.partition("t", 0).leader, expected);
     }
 }
+
+/// Invariant R16. Regression: the move of a partition's only replica was completed with the little
+/// that it had copied, because that replica's broker had started without its disk.
+#[test]
+fn an_unfinished_copy_does_not_stand_in_for_a_replaced_disk() {
+    let mut world = TestCluster::with_brokers(settings(), 2).with_configured_topic(&[1], &[]);
+    world.reassign(Some(&[2])).unwrap();
+    world.change_broker(1, BrokerState::Fenced);
+    let new_disk = DirectoryId::new(Uuid::from_u128(9_001));
+    world.register_and_unfence(RegisterBroker {
+        incarnation: Incarnation(Uuid::from_u128(9_002)),
+        directories: vec![new_disk],
+        ..registration(1)
+    });
+    world.report_directory(1, new_disk, "t").unwrap();
+    let logs = [(1, -1, 0, true), (2, 0, 10, true)];
+    assert_eq!(world.run_unclean_recovery(&logs, MUCH_LATER), None);
+}
