@@ -180,8 +180,8 @@ impl Watchdog {
         let caught_up = tokio::time::timeout_at(wait.deadline, &mut wait.caught_up);
         if caught_up.await.is_err() {
             tracing::warn!(
-                "this broker gives partitions up although an in-sync follower lacks records that \
-                 were acknowledged with acks=1, so those records may be lost"
+                "this broker gives partitions up without knowing that their in-sync followers have all \
+                 records that were acknowledged with acks=1, so those records may be lost"
             );
         }
         self.wait = None;

@@ -271,8 +271,9 @@ pub enum QuorumError {
     /// A node without peers has partition data, but lacks the quorum's log, which maps that data to
     /// topics.
     #[error(
-        "{dir} is new, and the other data directories belong to a cluster whose quorum's log is not there: list the \
-         --data directories in their original order, or set metadata.log.dir to the directory that holds the log"
+        "{dir} is new, and the other data directories belong to a cluster whose quorum's log is not there: check \
+         that its disk is mounted, list the --data directories in their original order, or set metadata.log.dir to the directory \
+         that holds the log. If that disk is lost for good, run `ottla quorum recover --adopt-all` with this node's flags"
     )]
     LogElsewhere {
         /// The directory in which the log was expected.
