@@ -224,10 +224,12 @@ pub(crate) fn replica_to_elect(
     }
 
     let best = ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())?;
-    // If no member is left, their disks were replaced, and only an unclean election gives them up.
-    let has_member = logs.iter().any(|(_, log)| log.is_member);
-    let may_be_unfinished =
-        all_members_answered && all_active_answered && (has_member || policy.is_unclean_allowed);
+    // As without a move, only an unclean election gives up the disk of a partition's only replica.
+    let is_only_disk_missing =
+        partition.settled_count() == 1 && logs.iter().all(|(_, log)| !log.is_member);
+    let may_be_unfinished = all_members_answered
+        && all_active_answered
+        && (policy.is_unclean_allowed || !is_only_disk_missing);
     (policy.is_chosen || may_be_unfinished || !is_unfinished_in(partition, best)).then_some(best)
 }
 
