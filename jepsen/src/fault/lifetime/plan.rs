@@ -352,6 +352,12 @@ impl Plan {
             .any(|pair| self.lines.contains(&Line::Setting((*pair).to_owned())))
     }
 
+    /// Whether the settings make every partition refuse writes as soon as one replica is missing.
+    pub(super) fn needs_every_replica(&self) -> bool {
+        self.lines
+            .contains(&Line::Setting(MINIMUM_OF_THREE.to_owned()))
+    }
+
     pub(super) fn has(&self, feature: Feature) -> bool {
         self.lines.contains(&Line::Feature(feature))
     }

@@ -97,6 +97,9 @@ impl Operator<'_> {
         // warning.
         let curable =
             items(&reply.json["problems"]).filter(|one| one["code"] != "records-in-doubt");
+        // If a partition needs all of its replicas, it rightly depends on every rack.
+        let curable = curable
+            .filter(|one| one["code"] != "rack-critical" || !self.plan.needs_every_replica());
         let listed = curable.map(|one| {
             ["code", "message", "cure"]
                 .map(|field| string(&one[field]))
