@@ -110,7 +110,7 @@ mod tests {
     /// `ottla-fault sim --seed N --seeds 1` prints the events of other seeds.
     #[test]
     fn x1_x2_t1_t4_mirrored_and_tiered_histories_hold() {
-        let mirrored = [27, 58, 218, 244];
+        let mirrored = [117, 27, 58, 218, 244];
         let tiered = [6, 19, 75, 314, 327, 296, 360];
         let mut counts = Counts::of_kinds(POLICY_KINDS);
         for seed in mirrored.into_iter().chain(tiered) {

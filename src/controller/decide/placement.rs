@@ -1,17 +1,17 @@
 //! Places the replicas of new partitions, striping them across racks and then across the brokers of
 //! each rack.
 //!
-//! Each partition takes its leader from the next rack that has an unfenced broker, and its
-//! followers from the following racks in turn. The starting rack and each rack's starting broker
-//! advance by one for each partition. With N unfenced brokers, the racks and brokers are shuffled
-//! after every N partitions, so that a leader does not always get the same followers.
+//! The partitions are placed in rounds, in each of which every broker that may lead does so once.
+//! A partition takes its leader from the next rack that has such a broker left, and its followers
+//! from the following racks in turn. Each rack supplies the broker that has the fewest replicas so
+//! far. The racks and brokers are shuffled for each round, so that a leader does not always get the
+//! same followers.
 //!
-//! - A partition's replicas are on distinct brokers, and the first replica's broker is never
-//!   fenced.
+//! - A partition's replicas are on distinct brokers, and the first replica's broker is neither
+//!   fenced nor stopping.
 //! - A broker whose directories are all in `cordoned.log.dirs` gets no replica. A broker with full
 //!   disks gets a replica only if there are too few other brokers or racks.
-//! - A partition uses every rack with free disk space before it uses any rack twice. Leaders rotate
-//!   over racks and their unfenced brokers.
+//! - A partition uses every rack with free disk space before it uses any rack twice.
 
 use std::collections::BTreeMap;
 
@@ -48,10 +48,42 @@ impl RoundRobinBrokers {
     }
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Candidate {
+    id: BrokerId,
+    /// The replicas that this placer has given it.
+    replicas: usize,
+    /// Whether it has led a partition in the current round.
+    has_led: bool,
+}
+
 #[derive(Debug, Default)]
 struct Rack {
-    unfenced: RoundRobinBrokers,
-    fenced: RoundRobinBrokers,
+    /// The brokers that may lead.
+    unfenced: Vec<Candidate>,
+    fenced: Vec<Candidate>,
+}
+
+impl Rack {
+    fn take_leader(&mut self) -> Option<BrokerId> {
+        let waiting = self.unfenced.iter_mut().filter(|it| !it.has_led);
+        let leader = waiting.min_by_key(|it| it.replicas)?;
+        leader.has_led = true;
+        leader.replicas += 1;
+        Some(leader.id)
+    }
+
+    /// A broker that has yet to lead will get a replica for that, so it comes last among its equals.
+    fn take_follower(&mut self, taken: &[BrokerId]) -> Option<BrokerId> {
+        let follower = [&mut self.unfenced, &mut self.fenced]
+            .into_iter()
+            .find_map(|brokers| {
+                let free = brokers.iter_mut().filter(|it| !taken.contains(&it.id));
+                free.min_by_key(|it| (it.replicas, !it.has_led))
+            })?;
+        follower.replicas += 1;
+        Some(follower.id)
+    }
 }
 
 /// Chooses the replicas for one partition at a time.
@@ -63,15 +95,18 @@ pub(super) struct ReplicaPlacer {
     /// remaining brokers with full disks are in `full`.
     full_racks: RoundRobinBrokers,
     cordoned_count: usize,
+    /// The rack that is asked first for the next leader.
     start: usize,
     unfenced_count: usize,
-    until_shuffle: usize,
+    /// The partitions that are left in the current round.
+    round_left: usize,
 }
 
 impl ReplicaPlacer {
-    /// Creates a placer for the brokers that are neither shutting down nor being decommissioned. A
-    /// drained or unhealthy broker is placed as a leader only if no other broker can lead.
-    pub(super) fn new(image: &MetadataImage, draw: &mut Draw) -> Self {
+    /// Creates a placer for the brokers that are not being decommissioned. One that is stopping
+    /// counts as fenced. A drained or unhealthy broker is placed as a leader only if no other broker
+    /// can lead.
+    pub(super) fn new(image: &MetadataImage) -> Self {
         let assignments_of = |id| match image.assignments(id) {
             Assignments::All if image.ailment(id).is_some() => Assignments::Replicas,
             given => given,
@@ -96,7 +131,7 @@ impl ReplicaPlacer {
         let mut racks: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         for broker in image.brokers().iter() {
             let assignments = assignments_of(broker.id);
-            if broker.in_controlled_shutdown || assignments == Assignments::Nothing {
+            if assignments == Assignments::Nothing {
                 continue;
             }
             let vacancy = image.vacancy(broker.id);
@@ -110,12 +145,16 @@ impl ReplicaPlacer {
             }
             let rack = racks.entry(broker.rack.as_deref()).or_default();
             let leads_nothing = has_leaders && assignments == Assignments::Replicas;
-            let ring = if broker.is_fenced || leads_nothing {
+            let brokers = if !broker.is_active() || leads_nothing {
                 &mut rack.fenced
             } else {
                 &mut rack.unfenced
             };
-            ring.brokers.push(broker.id);
+            brokers.push(Candidate {
+                id: broker.id,
+                replicas: 0,
+                has_led: false,
+            });
         }
         let mut full_racks = RoundRobinBrokers::default();
         let is_in_full_rack = |id: &mut BrokerId| {
@@ -125,21 +164,16 @@ impl ReplicaPlacer {
         full_racks
             .brokers
             .extend(full.brokers.extract_if(.., is_in_full_rack));
-        let mut racks: Vec<Rack> = racks.into_values().collect();
-        for rack in &mut racks {
-            rack.unfenced.start = draw.position(rack.unfenced.brokers.len());
-            rack.fenced.start = draw.position(rack.fenced.brokers.len());
-        }
-        let unfenced_count = racks.iter().map(|rack| rack.unfenced.brokers.len()).sum();
-        let start = draw.position(racks.len());
+        let racks: Vec<Rack> = racks.into_values().collect();
+        let unfenced_count = racks.iter().map(|rack| rack.unfenced.len()).sum();
         Self {
             racks,
             full,
             full_racks,
             cordoned_count,
-            start,
+            start: 0,
             unfenced_count,
-            until_shuffle: unfenced_count,
+            round_left: 0,
         }
     }
 
@@ -154,7 +188,7 @@ impl ReplicaPlacer {
     }
 
     fn count_brokers_in_racks(&self) -> usize {
-        let of = |rack: &Rack| rack.unfenced.brokers.len() + rack.fenced.brokers.len();
+        let of = |rack: &Rack| rack.unfenced.len() + rack.fenced.len();
         self.racks.iter().map(of).sum()
     }
 
@@ -195,19 +229,15 @@ impl ReplicaPlacer {
         draw: &mut Draw,
     ) -> Result<Vec<BrokerId>, PlacementError> {
         self.check_replication_factor(replication_factor)?;
-        if self.until_shuffle == 0 {
-            self.shuffle(draw);
+        if self.round_left == 0 {
+            self.begin_round(draw);
         }
-        self.until_shuffle -= 1;
+        self.round_left -= 1;
         let mut replicas = Vec::with_capacity(replication_factor);
         let mut leader_rack = self.start;
         for step in 0..self.racks.len() {
             let at = self.start.wrapping_add(step) % self.racks.len();
-            if let Some(leader) = self
-                .racks
-                .get_mut(at)
-                .and_then(|rack| rack.unfenced.take_next_broker())
-            {
+            if let Some(leader) = self.racks.get_mut(at).and_then(Rack::take_leader) {
                 replicas.push(leader);
                 leader_rack = at;
                 break;
@@ -224,13 +254,11 @@ impl ReplicaPlacer {
             (replication_factor - usize::from(needs_rack)).min(self.count_brokers_in_racks());
         while replicas.len() < striped {
             at = at.wrapping_add(1) % self.racks.len();
-            if let Some(rack) = self.racks.get_mut(at) {
-                replicas.extend(
-                    rack.unfenced
-                        .take_next_broker()
-                        .or_else(|| rack.fenced.take_next_broker()),
-                );
-            }
+            let follower = self
+                .racks
+                .get_mut(at)
+                .and_then(|rack| rack.take_follower(&replicas));
+            replicas.extend(follower);
         }
         replicas.extend((striped..replication_factor).filter_map(|_| {
             self.full_racks
@@ -239,21 +267,18 @@ impl ReplicaPlacer {
         }));
         self.full.rotate_for_next_partition();
         self.full_racks.rotate_for_next_partition();
-        self.start = self.start.wrapping_add(1);
-        for rack in &mut self.racks {
-            rack.unfenced.rotate_for_next_partition();
-            rack.fenced.rotate_for_next_partition();
-        }
+        self.start = leader_rack + 1;
         Ok(replicas)
     }
 
-    fn shuffle(&mut self, draw: &mut Draw) {
-        self.until_shuffle = self.unfenced_count;
-        if self.unfenced_count > 1 {
-            draw.shuffle(&mut self.racks);
-            for rack in &mut self.racks {
-                draw.shuffle(&mut rack.unfenced.brokers);
-                draw.shuffle(&mut rack.fenced.brokers);
+    fn begin_round(&mut self, draw: &mut Draw) {
+        self.round_left = self.unfenced_count;
+        draw.shuffle(&mut self.racks);
+        for rack in &mut self.racks {
+            draw.shuffle(&mut rack.unfenced);
+            draw.shuffle(&mut rack.fenced);
+            for broker in &mut rack.unfenced {
+                broker.has_led = false;
             }
         }
     }

@@ -187,7 +187,7 @@ fn place_new_topic(
     budget: usize,
     draw: &mut Draw,
 ) -> Result<Vec<Vec<BrokerId>>, CreateTopicError> {
-    let mut placer = ReplicaPlacer::new(image, draw);
+    let mut placer = ReplicaPlacer::new(image);
     let replication_factor = match (
         topic.replication_factor,
         settings.replication_factor_default,
@@ -577,7 +577,7 @@ fn place_added_partitions(
     added: usize,
     draw: &mut Draw,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
-    let mut placer = ReplicaPlacer::new(image, draw);
+    let mut placer = ReplicaPlacer::new(image);
     (0..added)
         .map(|_| placer.place_next_partition(topic.replication_factor(), draw))
         .collect()

@@ -496,14 +496,31 @@ fn create_partitions_validates_counts_and_assignments() {
     assert_eq!(world.topic("t").partition_count(), 5);
 }
 
+/// Regression: the default factor was 2 during the shutdown, and three replicas were refused.
+#[test]
+fn a_stopping_broker_gets_replicas_like_one_that_is_down() {
+    let mut world = TestCluster::with_brokers(settings(), 3);
+    world.change_broker(3, BrokerState::ShuttingDown);
+    for (name, factor) in [("default", -1), ("given", 3)] {
+        world
+            .create_topic(new_topic_with_counts(name, 6, factor))
+            .unwrap();
+        for (_, partition) in world.topic(name).partitions() {
+            assert_eq!((partition.replicas.len(), partition.isr.len()), (3, 2));
+            assert!(partition.replicas[0] != broker(3) && !partition.isr.contains(&broker(3)));
+        }
+    }
+    assert!(!world.image.leads_any(broker(3)));
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(256))]
 
     /// Replicas are distinct, a fenced broker never leads, and a partition uses all racks before it
-    /// reuses one.
+    /// reuses one. The leaders are even over all brokers, and the replicas within each rack.
     #[test]
     fn placement_spreads_replicas_over_racks_and_leaders_over_unfenced_brokers(
-        racks in prop::collection::vec((0_u8..3, prop::bool::weighted(0.2)), 1..9),
+        racks in prop::collection::vec((0_u8..3, prop::bool::weighted(0.2)), 1..13),
         replication_factor in 1_i16..5,
         partitions in 1_i32..40,
         seed in any::<u128>(),
@@ -531,6 +548,7 @@ proptest! {
         let rack_of = |id: &BrokerId| racks[usize::try_from(id.get()).unwrap() - 1].0;
         let rack_count = racks.iter().map(|(rack, _)| rack).collect::<BTreeSet<_>>().len();
         let mut led = vec![0_i32; racks.len()];
+        let mut held = led.clone();
         for (_, partition) in world.topic("t").partitions() {
             let distinct: BTreeSet<_> = partition.replicas.iter().collect();
             prop_assert_eq!(distinct.len(), wanted);
@@ -540,13 +558,16 @@ proptest! {
             let leader = usize::try_from(partition.replicas[0].get()).unwrap() - 1;
             prop_assert!(!racks[leader].1, "a fenced broker leads");
             led[leader] += 1;
+            for id in &partition.replicas {
+                held[usize::try_from(id.get()).unwrap() - 1] += 1;
+            }
         }
-        // With a single rack, the unfenced brokers' leader counts differ by at most one.
-        if rack_count == 1 {
-            let leads = led.iter().zip(&racks).filter(|(_, (_, fenced))| !fenced).map(|(n, _)| *n);
-            let min = leads.clone().min().unwrap();
-            let max = leads.max().unwrap();
-            prop_assert!(max - min <= 1, "{led:?}");
-        }
+        let gap = |counts: &[i32], rack: Option<u8>| {
+            let is_meant = |(own, fenced): &(u8, bool)| !fenced && rack.is_none_or(|it| it == *own);
+            let counts = counts.iter().zip(&racks).filter(|(_, it)| is_meant(it)).map(|(n, _)| *n);
+            counts.clone().max().unwrap_or(0) - counts.min().unwrap_or(0)
+        };
+        prop_assert!(gap(&led, None) <= 1, "{led:?}");
+        prop_assert!((0..3).all(|rack| gap(&held, Some(rack)) <= 1), "{held:?}");
     }
 }
