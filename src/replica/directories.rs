@@ -276,12 +276,17 @@ impl Directories {
     /// Gives a working directory to a replica that a move is adding, if a failed one still has the
     /// log of this broker's earlier replica. That log could not be removed, and no longer counts.
     pub(crate) fn avoid_failed_directory(&self, replica: &Replica) {
-        if replica.directory().is_none()
-            && replica.assigned_directory() == DIRECTORY_UNASSIGNED
-            && let Some(former) = self.directory_with_log(replica.key(), DIRECTORY_UNASSIGNED)
-            && former.failure().is_some()
-            && let Some(home) = self.choose_directory(replica.key())
-        {
+        let key = replica.key();
+        let has_log = |dir: &&Arc<LogDir>| dir.log(log_key(key)).is_some();
+        let mut failed = self.dirs.iter().filter(|dir| dir.failure().is_some());
+        if replica.directory().is_some() || !failed.any(|dir| has_log(&dir)) {
+            return;
+        }
+        let working = || self.dirs.iter().filter(|dir| dir.failure().is_none());
+        let begun = working().find(has_log).map(|dir| dir.id());
+        // A copy can wait for space in a full directory, but never for a failed one.
+        let any = || Some(self.place_uncreated_log(key, working().next()?.id()));
+        if let Some(home) = begun.or_else(|| self.choose_directory(key)).or_else(any) {
             replica.set_directory_if_unset(home);
         }
     }

@@ -342,6 +342,13 @@ impl PartitionLog {
         self.shared.request_sync();
     }
 
+    /// Like [`Self::request_sync`], for a log that no client waits for. Only a few such syncs run
+    /// between two flushes of other logs.
+    pub fn request_low_priority_sync(&mut self) {
+        self.unflushed = UnflushedCounts::default();
+        self.shared.request_low_priority_flush();
+    }
+
     /// Records that `epoch` starts at the log end, unless it is the latest epoch already. A new
     /// leader calls this. No sync is needed: if a batch of the epoch survives a crash, recovery
     /// restores the epoch from that batch.

@@ -15,7 +15,7 @@ use super::{Driver, Log};
 impl Driver {
     pub(super) fn request_due_flush(&mut self, now: MonoMillis) {
         if self.core.awaits_first_sync() {
-            self.with_log(PartitionLog::request_sync);
+            self.with_log(PartitionLog::request_low_priority_sync);
         }
         let log = match &mut self.log {
             Log::Open(log) if self.config.settings.flush_on_ack => log,

@@ -264,16 +264,24 @@ fn no_log_is_created_if_the_replicas_old_log_may_be_in_a_failed_directory() {
 
 #[test]
 fn a_replica_that_moves_back_avoids_the_failed_directory_with_its_old_log() {
-    let pair = TwoDiskBroker::new();
-    let key = partition_key(0);
-    pair.send_record(&pair.apply_metadata(key, OTHER_BROKER, pair.dir_id(0)));
-    pair.disks[0].fail_next_syncs(1);
-    pair.send_record(&pair.apply_metadata(partition_key(1), OTHER_BROKER, pair.dir_id(0)));
-    assert!(pair.dirs[0].failure().is_some());
-    pair.replicas.delete(&[key], Refusal::NotLeader);
-    pair.run_io();
-    pair.send_record(&pair.apply_move(key, OTHER_BROKER, DIRECTORY_UNASSIGNED, &[LOCAL_BROKER]));
-    assert!(pair.has_log(1, key));
+    // The controller names the directory if it knows that only one works.
+    for is_named in [false, true] {
+        let pair = TwoDiskBroker::new();
+        let key = partition_key(0);
+        pair.send_record(&pair.apply_metadata(key, OTHER_BROKER, pair.dir_id(0)));
+        pair.disks[0].fail_next_syncs(1);
+        pair.send_record(&pair.apply_metadata(partition_key(1), OTHER_BROKER, pair.dir_id(0)));
+        assert!(pair.dirs[0].failure().is_some());
+        pair.replicas.delete(&[key], Refusal::NotLeader);
+        pair.run_io();
+        let assigned = if is_named {
+            pair.dir_id(1)
+        } else {
+            DIRECTORY_UNASSIGNED
+        };
+        pair.send_record(&pair.apply_move(key, OTHER_BROKER, assigned, &[LOCAL_BROKER]));
+        assert!(pair.has_log(1, key), "{is_named}");
+    }
 }
 
 /// Regression: if no directory was usable for a moment, a new replica stayed offline until the

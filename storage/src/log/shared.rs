@@ -429,7 +429,7 @@ impl LogShared {
         }
     }
 
-    /// Asks for a low-priority flush, whose only purpose is to let the log's file descriptor be
+    /// Asks for a sync for which no client waits, such as one that lets the log's file descriptor be
     /// closed.
     pub(crate) fn request_low_priority_flush(self: &Arc<Self>) {
         if !self
