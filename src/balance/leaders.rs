@@ -23,7 +23,7 @@ pub(super) fn spread(
     for (position, topic) in topics.iter().enumerate() {
         by_topic.entry(*topic).or_default().push(position);
     }
-    for positions in by_topic.values() {
+    for positions in by_topic.values().filter(|it| it.len() > 1) {
         Leaderships::new(places, None, positions, partitions).even_out(partitions);
     }
     if by_topic.len() > 1 {

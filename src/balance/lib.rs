@@ -4,8 +4,10 @@
 //!   partition gets as many as it should have.
 //! - Next, partitions that crowd a rack are spread over the other racks.
 //! - Then replicas go from brokers that have more to those that have fewer, as long as that makes
-//!   them more even. A cluster that is even is left alone.
-//! - Brokers with as many replicas exchange some if that makes their disks much more even.
+//!   them more even. Each move takes the topic that is most uneven between its two brokers. A
+//!   cluster that is even is left alone.
+//! - Brokers exchange replicas if that makes their disks much more even, unless one would get far
+//!   more than its share of a topic.
 //! - Last, preferred leaders are spread by the order of the replicas, which copies nothing: those
 //!   of each topic, and then all.
 //! - Only the first step can put a partition into fewer racks, and no step puts a copy where it
@@ -149,7 +151,20 @@ pub fn plan(
 
 /// Brings partitions where they should be. One that cannot get there holds up no other.
 pub fn draft(places: &BTreeMap<BrokerId, Place>, partitions: &[Movable], extent: Extent) -> Draft {
+    draft_first(places, partitions, extent, usize::MAX)
+}
+
+/// The first steps of [`draft`], which copy at most `count_max` partitions beyond those that have to
+/// move. Each step improves the layout by itself, so a series of such drafts comes to an end. That is
+/// not true of an arbitrary part of the whole draft.
+pub fn draft_first(
+    places: &BTreeMap<BrokerId, Place>,
+    partitions: &[Movable],
+    extent: Extent,
+    count_max: usize,
+) -> Draft {
     let mut loads = Loads::new(places, partitions, Fill::Whole);
+    loads.moves_left = count_max;
     let mut held = BTreeMap::new();
     for (position, partition) in partitions.iter().enumerate() {
         if let Err(hindrance) = loads.settle(position, partition) {
@@ -165,7 +180,7 @@ pub fn draft(places: &BTreeMap<BrokerId, Place>, partitions: &[Movable], extent:
                 while loads.relieve_rack(position) {}
             }
         }
-        while loads.even_out() || loads.even_out_bytes() {}
+        while loads.even_out_counts() || loads.even_out_bytes() {}
     }
     let mut wanted = loads.into_replicas();
     if extent != Extent::Needed {
@@ -176,27 +191,76 @@ pub fn draft(places: &BTreeMap<BrokerId, Place>, partitions: &[Movable], extent:
     Draft { moves, held }
 }
 
-/// Replaces the unusable replicas of up to `count_max` partitions, beginning with those that have
-/// the fewest in-sync replicas. It changes no other replica, and crowds no rack.
+/// The repairs that run, and the partitions that cannot wait for them.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Repairs {
+    /// How many repairs may usually run at a time.
+    pub count_max: usize,
+    /// The size of each partition that is being repaired.
+    pub running: Vec<u64>,
+    /// The positions of the partitions that refuse writes until they are repaired.
+    pub urgent: BTreeSet<usize>,
+}
+
+impl Repairs {
+    /// With the urgent ones, this many times `count_max` repairs may run.
+    const URGENT_FACTOR: usize = 4;
+
+    /// An urgent repair waits only for those that end at about the same time as it would.
+    fn admits(&self, position: usize, bytes: u64) -> bool {
+        let running = self.running.len();
+        let similar = self
+            .running
+            .iter()
+            .filter(|it| **it <= bytes.saturating_mul(2));
+        running < self.count_max
+            || (self.urgent.contains(&position)
+                && running < self.count_max.saturating_mul(Self::URGENT_FACTOR)
+                && similar.count() < self.count_max)
+    }
+}
+
+/// Like [`heal_beside`], if no repair runs and none is urgent.
 pub fn heal(places: &BTreeMap<BrokerId, Place>, partitions: &[Movable], count_max: usize) -> Draft {
+    let repairs = Repairs {
+        count_max,
+        ..Repairs::default()
+    };
+    heal_beside(places, partitions, repairs)
+}
+
+/// Replaces the unusable replicas of as many partitions as `repairs` admits. The urgent partitions
+/// come first, from the smallest on, and then those with the fewest in-sync replicas. It changes no
+/// other replica, and crowds no rack.
+pub fn heal_beside(
+    places: &BTreeMap<BrokerId, Place>,
+    partitions: &[Movable],
+    mut repairs: Repairs,
+) -> Draft {
     let mut loads = Loads::new(places, partitions, Fill::Healing);
     let mut by_need: Vec<_> = partitions.iter().enumerate().collect();
     by_need.retain(|(_, it)| !it.unusable.is_empty());
-    by_need.sort_by_key(|(_, it)| it.replicas.len().saturating_sub(it.out_of_sync.len()));
+    by_need.sort_by_key(|(position, it)| {
+        let urgent_size = repairs.urgent.contains(position).then_some(it.bytes);
+        let in_sync = it.replicas.len().saturating_sub(it.out_of_sync.len());
+        (urgent_size.is_none(), urgent_size, in_sync)
+    });
     let mut held = BTreeMap::new();
-    let mut moving = BTreeSet::new();
     for (position, partition) in by_need {
-        if moving.len() >= count_max {
-            break;
+        if !repairs.admits(position, partition.bytes) {
+            continue;
         }
+        let mut is_moving = false;
         let replicas = partition.replicas.iter();
         for lost in replicas.filter(|id| partition.unusable.contains(id)) {
             if let Err(hindrance) = loads.substitute(position, *lost) {
                 held.insert(position, hindrance);
             } else {
-                moving.insert(position);
+                is_moving = true;
             }
         }
+        repairs.running.extend(is_moving.then_some(partition.bytes));
     }
     let moves = moves_to(partitions, loads.into_replicas());
     Draft { moves, held }

@@ -1,17 +1,19 @@
 //! What each broker carries while a plan is made, and which replica goes where.
 
+mod bytes;
+mod counts;
 mod needed;
+mod shares;
+mod topics;
 
+use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::BrokerId;
 
 use super::{Fill, Movable, Place, Room};
-
-/// Brokers whose disks differ by less than this, or by less than a fifth of what one has on
-/// average, exchange nothing.
-const GAP_BYTES_MIN: u64 = 1 << 30;
+use topics::TopicLoads;
 
 /// The replicas of one broker.
 #[derive(Debug, Default)]
@@ -31,7 +33,11 @@ pub(super) struct Loads<'a> {
     partitions: &'a [Movable],
     replicas: Vec<Vec<BrokerId>>,
     by_broker: BTreeMap<BrokerId, Load>,
+    /// The same replicas by topic. An even cluster does not need them, so they are counted late.
+    topics: OnceCell<TopicLoads>,
     pub(super) fill: Fill,
+    /// How many more replicas may move for the sake of racks or an even load.
+    pub(super) moves_left: usize,
 }
 
 impl<'a> Loads<'a> {
@@ -59,7 +65,9 @@ impl<'a> Loads<'a> {
             partitions,
             replicas: replicas.collect(),
             by_broker,
+            topics: OnceCell::new(),
             fill,
+            moves_left: usize::MAX,
         }
     }
 
@@ -70,6 +78,23 @@ impl<'a> Loads<'a> {
     fn is_open(&self, id: BrokerId) -> bool {
         let place = self.places.get(&id);
         place.is_some_and(|place| place.room == Room::Open)
+    }
+
+    fn open_brokers(&self) -> Vec<BrokerId> {
+        let brokers = self.places.keys().copied();
+        brokers.filter(|id| self.is_open(*id)).collect()
+    }
+
+    /// The replicas of a broker, as pairs of log size and position, from the smallest on.
+    fn held_by(&self, id: BrokerId) -> impl Iterator<Item = (u64, usize)> {
+        let load = self.by_broker.get(&id);
+        load.into_iter()
+            .flat_map(|it| it.partitions.iter().copied())
+    }
+
+    fn topics(&self) -> &TopicLoads {
+        self.topics
+            .get_or_init(|| TopicLoads::new(self.partitions, &self.replicas))
     }
 
     fn rack(&self, id: BrokerId) -> Option<&str> {
@@ -120,11 +145,14 @@ impl<'a> Loads<'a> {
     }
 
     fn fits_within(&self, position: usize, id: BrokerId, fill: Fill) -> bool {
-        let Some((place, load)) = self.places.get(&id).zip(self.by_broker.get(&id)) else {
-            return false;
-        };
-        let bytes = self.size(position);
-        !self.needs_copy(position, id) || place.space.fits(bytes, load.copied_bytes, fill)
+        self.places.contains_key(&id)
+            && (!self.needs_copy(position, id) || self.has_space(id, self.size(position), fill))
+    }
+
+    /// Whether a broker's disks can take a copy of this size beside those of the plan.
+    fn has_space(&self, id: BrokerId, bytes: u64, fill: Fill) -> bool {
+        let found = self.places.get(&id).zip(self.by_broker.get(&id));
+        found.is_some_and(|(place, load)| place.space.fits(bytes, load.copied_bytes, fill))
     }
 
     /// The brokers that could take another replica of a partition if they had the space.
@@ -171,7 +199,7 @@ impl<'a> Loads<'a> {
         let crowded = replicas.filter(|id| neighbours(id) > 0);
         let from =
             crowded.max_by_key(|id| (neighbours(id), Reverse(self.is_open(*id)), self.count(*id)));
-        let Some(from) = from else {
+        let Some(from) = from.filter(|_| self.moves_left > 0) else {
             return false;
         };
         let candidates = self.candidates(position);
@@ -183,86 +211,17 @@ impl<'a> Loads<'a> {
         true
     }
 
-    /// Moves one replica from a broker that has more to one that has fewer; `false` if nothing gets
-    /// more even by that.
-    pub(super) fn even_out(&mut self) -> bool {
-        let open = self.places.keys().copied().filter(|id| self.is_open(*id));
-        let mut by_count: Vec<_> = open.collect();
-        by_count.sort_by_key(|id| (self.count(*id), self.bytes(*id), *id));
-        for from in by_count.iter().rev() {
-            for to in &by_count {
-                if self.count(*from) <= self.count(*to) + 1 {
-                    break;
-                }
-                if let Some(position) = self.find_movable(*from, *to) {
-                    self.replace(position, *from, *to);
-                    return true;
-                }
-            }
-        }
-        false
-    }
-
-    /// Has the fullest broker exchange a replica for a smaller one; `false` if the disks are even,
-    /// or no exchange helps.
-    pub(super) fn even_out_bytes(&mut self) -> bool {
-        let open = self.places.keys().copied().filter(|id| self.is_open(*id));
-        let mut by_bytes: Vec<_> = open.collect();
-        by_bytes.sort_by_key(|id| (self.bytes(*id), *id));
-        let total: u64 = by_bytes.iter().map(|id| self.bytes(*id)).sum();
-        let average = total / (by_bytes.len().max(1) as u64);
-        let Some(fullest) = by_bytes.pop() else {
-            return false;
-        };
-        for other in by_bytes {
-            let gap = self.bytes(fullest) - self.bytes(other);
-            if gap < GAP_BYTES_MIN.max(average / 5) {
-                break;
-            }
-            if let Some((given, taken)) = self.find_exchange(fullest, other, gap) {
-                self.replace(given, fullest, other);
-                self.replace(taken, other, fullest);
-                return true;
-            }
-        }
-        false
-    }
-
-    /// Two partitions whose exchange brings brokers with this gap nearest to each other. At most
-    /// four bytes are copied for each that the gap shrinks by.
-    fn find_exchange(&self, full: BrokerId, other: BrokerId, gap: u64) -> Option<(usize, usize)> {
-        let given = self.by_broker.get(&full)?.partitions.iter();
-        let given = given.filter(|(_, position)| self.can_move(*position, full, other));
-        let pairs = given.filter_map(|(size, given)| {
-            // At best the one is larger by half of the gap.
-            let taken = self.nearest_in_size(other, full, size.saturating_sub(gap / 2))?;
-            let smaller = self.size(taken);
-            let copied = size + smaller;
-            let closed = 2 * size.checked_sub(smaller)?;
-            let left = gap.abs_diff(closed);
-            (left < gap && copied <= 4 * (gap - left)).then_some((left, copied, *given, taken))
-        });
-        pairs.min().map(|(_, _, given, taken)| (given, taken))
-    }
-
-    /// A partition whose replica can go from one broker to the other: the one that makes their
-    /// bytes most even.
-    fn find_movable(&self, from: BrokerId, to: BrokerId) -> Option<usize> {
-        let half = self.bytes(from).saturating_sub(self.bytes(to)) / 2;
-        self.nearest_in_size(from, to, half)
-    }
-
-    /// A partition whose replica can go from one broker to the other, of this size or the next
-    /// smaller one, else of the next larger one.
-    fn nearest_in_size(&self, from: BrokerId, to: BrokerId, bytes: u64) -> Option<usize> {
-        let partitions = &self.by_broker.get(&from)?.partitions;
-        let can_move = |(_, position): &&(u64, usize)| self.can_move(*position, from, to);
-        let below = partitions
-            .range(..=(bytes, usize::MAX))
-            .rev()
-            .find(can_move);
-        let above = || partitions.range((bytes, usize::MAX)..).find(can_move);
-        below.or_else(above).map(|(_, position)| *position)
+    /// A partition of `topic` whose replica can go from one broker to the other. It has this size or
+    /// the next smaller one, or else the next larger one.
+    fn nearest_in_topic(
+        &self,
+        topic: usize,
+        from: BrokerId,
+        to: BrokerId,
+        bytes: u64,
+    ) -> Option<usize> {
+        let mut nearest = self.topics().by_nearness(topic, from, bytes);
+        nearest.find(|position| self.can_move(*position, from, to))
     }
 
     /// Whether a replica can go from one broker to the other: it fits, and its partition is in as
@@ -287,6 +246,9 @@ impl<'a> Loads<'a> {
             load.copied_bytes += bytes;
         }
         load.partitions.insert((bytes, position));
+        if let Some(topics) = self.topics.get_mut() {
+            topics.add(id, position, bytes);
+        }
     }
 
     fn remove_load(&mut self, position: usize, id: BrokerId) {
@@ -298,6 +260,9 @@ impl<'a> Loads<'a> {
             load.copied_bytes = load.copied_bytes.saturating_sub(bytes);
         }
         load.partitions.remove(&(bytes, position));
+        if let Some(topics) = self.topics.get_mut() {
+            topics.remove(id, position, bytes);
+        }
     }
 
     fn add(&mut self, position: usize, id: BrokerId) {
@@ -315,6 +280,7 @@ impl<'a> Loads<'a> {
     }
 
     fn replace(&mut self, position: usize, from: BrokerId, to: BrokerId) {
+        self.moves_left = self.moves_left.saturating_sub(1);
         self.remove_load(position, from);
         self.add_load(position, to);
         let replicas = self.replicas.get_mut(position).into_iter().flatten();

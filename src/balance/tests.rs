@@ -209,6 +209,27 @@ fn full_disks_exchange_replicas_with_empty_ones() {
     assert_eq!(of([100, 90, 1, 1]), [], "too little to be worth it");
 }
 
+/// Even disks would need all of topic 1 on broker 2, because broker 1 has one huge log.
+#[test]
+fn an_exchange_takes_no_broker_above_its_limit_for_a_topic() {
+    let of = |topic, broker, gibibytes: u64| Movable {
+        topic,
+        ..partition(&[broker], gibibytes << 30)
+    };
+    let mut partitions = vec![of(0, 1, 1000), of(0, 2, 0)];
+    for broker in [1, 2] {
+        partitions.extend(vec![of(1, broker, 100); 4]);
+        partitions.extend(vec![of(2, broker, 0); 20]);
+    }
+    let moves = plan(&places(2, &[]), &partitions, Extent::Even).unwrap();
+    let after = after(&partitions, &moves);
+    let held = partitions
+        .iter()
+        .zip(&after)
+        .filter(|(one, replicas)| one.topic == 1 && **replicas == ids(&[2]));
+    assert_eq!(held.count(), 6, "its share is 4");
+}
+
 fn assert_plan_keeps_its_promises(places: &BTreeMap<BrokerId, Place>, partitions: &[Movable]) {
     let can_have = |one: &Movable, id: &BrokerId| {
         places.get(id).is_some_and(|place| {

@@ -136,3 +136,40 @@ fn healing_replaces_only_lost_replicas_and_the_most_urgent_first() {
         assert_eq!(outcome(&partitions, &draft), expected, "{words}");
     }
 }
+
+#[test]
+fn an_urgent_repair_starts_unless_eight_of_a_similar_size_or_32_in_all_run() {
+    let places = brokers("- - -! -");
+    let running = |sizes: &[(u64, usize)]| {
+        sizes
+            .iter()
+            .flat_map(|(size, count)| vec![*size; *count])
+            .collect()
+    };
+    // The running repairs by size and number, and the sizes of the urgent ones that then start. A
+    // partition of 1 byte is due too, but is not urgent.
+    for (sizes, expected) in [
+        (&[(1000, 4)][..], &[1, 10, 20, 300][..]),
+        (&[(1000, 5)], &[10, 20, 300]),
+        (&[(1000, 8)], &[10, 20, 300]),
+        (&[(600, 8)], &[10, 20]),
+        (&[(1000, 8), (40, 7)], &[10]),
+        (&[(20, 8)], &[]),
+        (&[(1000, 31)], &[10]),
+        (&[(1000, 32)], &[]),
+    ] {
+        let partitions = [300, 1, 20, 10].map(|bytes| Movable {
+            bytes,
+            unusable: ids(&[3]),
+            ..placed(&places, "123")
+        });
+        let repairs = Repairs {
+            count_max: 8,
+            running: running(sizes),
+            urgent: [0, 2, 3].into(),
+        };
+        let moves = heal_beside(&places, &partitions, repairs).moves;
+        let started: BTreeSet<_> = moves.iter().map(|it| it.bytes).collect();
+        assert_eq!(Vec::from_iter(started), expected, "{sizes:?}");
+    }
+}
