@@ -43,12 +43,12 @@ pub(crate) fn is_leader_below_min_isr(
         return false;
     };
     topic.partition(partition).is_some_and(|state| {
-        let replicas = state.replicas.len();
         let minimum = || {
-            let layers = broker.config_layers(&image, image.topic_overrides(topic.id()));
-            min_insync_replicas(&layers).of(replicas).min(replicas)
+            min_insync_replicas(&broker.config_layers(&image, image.topic_overrides(topic.id())))
         };
-        state.leader == Some(broker.id) && state.isr.len() < replicas && state.isr.len() < minimum()
+        state.leader == Some(broker.id)
+            && state.is_under_replicated()
+            && minimum().is_missed_by(state)
     })
 }
 

@@ -147,7 +147,7 @@ keys! {
     pub(crate) FOLLOWER_REPLICATION_THROTTLED_RATE = key("follower.replication.throttled.rate", Kind::Long)
         .default("9223372036854775807").valid(Valid::AtLeast(0)).dynamic()
         .doc("The maximum bytes per second that this broker fetches for out-of-sync replicas that are listed in their topic's \
-              follower.replication.throttled.replicas.");
+              follower.replication.throttled.replicas. If it is set, it also replaces the 32 MiB/s of healing.");
     pub(crate) GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS = key("group.consumer.assignment.interval.ms", Kind::Int)
         .default("0").valid(Valid::AtLeast(0)).dynamic()
         .doc("The shortest time between two target assignments of a group of the new consumer protocol. A longer interval \

@@ -1,10 +1,11 @@
-//! The setting that has the controller replace lost replicas.
+//! The settings for the replacement of lost replicas.
 
 use std::time::Duration;
 
 use ottla_metadata::MetadataImage;
 use ottla_metadata::feature::Feature;
 
+use crate::typed::Typed;
 use crate::{Layers, StaticConfig, agreement, broker_keys};
 
 /// The name of the setting.
@@ -13,6 +14,9 @@ pub const KEY: &str = broker_keys::BALANCE_REPAIR_AFTER_MS.name;
 pub const OFF: &str = "-1";
 /// The setting's default. While healing is off, a move waits this long for a broker.
 pub const WAIT_DEFAULT: Duration = Duration::from_mins(30);
+/// The bytes per second at which a broker fetches the backlog of repairs, unless it has a follower
+/// rate. That is about a quarter of a gigabit link.
+pub const RATE_DEFAULT: u64 = 32 << 20;
 
 /// How long a replica must be unavailable before it is replaced, or `None` if healing is off.
 pub fn wait(fixed: &StaticConfig, image: &MetadataImage) -> Option<Duration> {
@@ -25,4 +29,19 @@ pub fn wait(fixed: &StaticConfig, image: &MetadataImage) -> Option<Duration> {
     };
     let value = agreement::value(&layers, image, KEY);
     value.parse().ok().map(Duration::from_millis)
+}
+
+/// The lowest rate at which an active broker fetches the backlog of repairs, in bytes per second.
+pub fn lowest_rate(fixed: &StaticConfig, image: &MetadataImage) -> u64 {
+    let active = image.brokers().iter().filter(|it| it.is_active());
+    let rates = active.map(|broker| {
+        let layers = Layers {
+            broker: image.broker_overrides(broker.id),
+            cluster: image.cluster_overrides(),
+            ..Layers::of_static(fixed)
+        };
+        let key = broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE;
+        crate::live::rate(&Typed(layers), key).unwrap_or(RATE_DEFAULT)
+    });
+    rates.min().unwrap_or(RATE_DEFAULT)
 }

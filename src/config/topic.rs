@@ -246,6 +246,13 @@ impl MinInsyncReplicas {
             Self::Derived => 1,
         }
     }
+
+    /// Whether the partition has too few in-sync replicas for a write with `acks=all`. A replica that
+    /// a move is adding does not raise the minimum, but counts once it is in sync.
+    pub fn is_missed_by(self, partition: &ottla_metadata::PartitionImage) -> bool {
+        let settled = partition.settled_count();
+        partition.isr.len() < self.of(settled).min(settled)
+    }
 }
 
 impl TopicConfig {

@@ -131,6 +131,9 @@ pub enum Command {
     /// Add replicas to growing internal topics, and elect preferred leaders. The controller issues
     /// this command itself.
     BalanceLeaders,
+    /// Like `EndThrottles`, but also keep the rates for the repairs that are due in this survey. The
+    /// controller issues this command itself.
+    EndThrottlesBeside(std::sync::Arc<crate::survey::Survey>),
 }
 
 impl Command {
@@ -163,6 +166,7 @@ impl Command {
             | Self::BalanceLeaders
             | Self::ReturnLeaders(_)
             | Self::EndThrottles
+            | Self::EndThrottlesBeside(_)
             | Self::UpdateFeatures(_)
             | Self::CreateAcls(_)
             | Self::DeleteAcls(_)

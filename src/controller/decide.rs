@@ -310,7 +310,11 @@ pub fn decide(
                 .map(|()| Outcome::Balance)
         }
         Command::EndThrottles => Decision::last_step(
-            throttles::unneeded_throttle_removals(image),
+            throttles::unneeded_throttle_removals(settings, image, &Survey::default()),
+            Outcome::Balance,
+        ),
+        Command::EndThrottlesBeside(survey) => Decision::last_step(
+            throttles::unneeded_throttle_removals(settings, image, survey),
             Outcome::Balance,
         ),
         Command::RegisterBroker(command) => {

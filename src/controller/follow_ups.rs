@@ -4,6 +4,7 @@
 //! The timers exist only in the controller's memory, so they restart after a controller failover.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::move_throttle::BEGIN;
@@ -12,6 +13,7 @@ use ottla_metadata::{BrokerId, BrokerImage, MetadataImage};
 use ottla_storage::time::MonoMillis;
 
 use crate::decide::throttles::sets_throttle_control_key_to;
+use crate::survey::Survey;
 use crate::{Command, Settings};
 
 /// The delay before the controller removes unneeded replication throttles. A client sets a throttle
@@ -34,9 +36,7 @@ impl DelayedCommandTimers {
         settings: &Settings,
         image: &MetadataImage,
     ) {
-        if self.end_throttles_at.is_none() && image.move_throttles().next().is_some() {
-            self.end_throttles_at = Some(now.saturating_add(THROTTLE_REMOVAL_DELAY));
-        }
+        self.schedule_throttle_removal(now, image);
         let Some(delay) = settings.return_delay else {
             return;
         };
@@ -47,6 +47,12 @@ impl DelayedCommandTimers {
                 self.return_leaders_at
                     .insert(broker.id, at.unwrap_or_else(|| now.saturating_add(delay)));
             }
+        }
+    }
+
+    fn schedule_throttle_removal(&mut self, now: MonoMillis, image: &MetadataImage) {
+        if self.end_throttles_at.is_none() && image.move_throttles().next().is_some() {
+            self.end_throttles_at = Some(now.saturating_add(THROTTLE_REMOVAL_DELAY));
         }
     }
 
@@ -81,11 +87,22 @@ impl DelayedCommandTimers {
 
     /// Returns the commands that are due, and clears their timers. If a command is needed again,
     /// `update_timers` restarts its timer.
-    pub(crate) fn take_due_commands(&mut self, now: MonoMillis) -> Vec<Command> {
+    pub(crate) fn take_due_commands(
+        &mut self,
+        now: MonoMillis,
+        image: &MetadataImage,
+        survey: &Arc<Survey>,
+    ) -> Vec<Command> {
         let brokers = self.return_leaders_at.extract_if(.., |_, at| *at <= now);
         let mut due: Vec<_> = brokers.map(|(id, _)| Command::ReturnLeaders(id)).collect();
         if self.end_throttles_at.take_if(|at| *at <= now).is_some() {
-            due.push(Command::EndThrottles);
+            if survey.overdue().next().is_none() {
+                due.push(Command::EndThrottles);
+            } else {
+                due.push(Command::EndThrottlesBeside(survey.clone()));
+                // A repair can become blocked without a change of the metadata.
+                self.schedule_throttle_removal(now, image);
+            }
         }
         due
     }

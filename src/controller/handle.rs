@@ -107,6 +107,7 @@ pub struct Requests {
     pub(super) suspects: mpsc::Receiver<SuspectedBroker>,
     pub(super) urgent: mpsc::Receiver<Request>,
     pub(super) bulk: mpsc::Receiver<Request>,
+    pub(super) survey: watch::Receiver<Arc<Survey>>,
 }
 
 /// Sends commands to the controller. All clones share the same queues.
@@ -124,16 +125,18 @@ pub fn queues() -> (ControllerHandle, Requests) {
     let (urgent, urgent_requests) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
     let (bulk, bulk_requests) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
     let (suspects, suspected) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
+    let (survey, surveyed) = watch::channel(Arc::default());
     let requests = Requests {
         suspects: suspected,
         urgent: urgent_requests,
         bulk: bulk_requests,
+        survey: surveyed,
     };
     let handle = ControllerHandle {
         suspects,
         urgent,
         bulk,
-        survey: watch::Sender::default(),
+        survey,
     };
     (handle, requests)
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ottla_balance::Hindrance;
 use ottla_config::StaticConfig;
+use ottla_config::healing::{RATE_DEFAULT, lowest_rate};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::{BrokerId, MetadataImage};
 use ottla_telemetry::listing::listed;
@@ -51,6 +52,22 @@ fn in_words(time: Duration) -> String {
     }
 }
 
+fn describe_rate(rate: u64) -> String {
+    let amount = |bytes: u64| match bytes {
+        ..10_240 => format!("{bytes} bytes"),
+        _ if bytes.is_multiple_of(1 << 20) || bytes >= 10 << 20 => format!("{} MiB", bytes >> 20),
+        _ => format!("{} KiB", bytes >> 10),
+    };
+    let usual = format!("a broker copies {} a second", amount(rate));
+    if rate >= RATE_DEFAULT {
+        return usual;
+    }
+    format!(
+        "{usual}, or {} for partitions that refuse writes and that no throttle lists",
+        amount(RATE_DEFAULT)
+    )
+}
+
 /// The unavailable replicas of one broker that nothing holds back.
 #[derive(Default)]
 struct Progress {
@@ -75,13 +92,14 @@ fn healing(situation: &Situation<'_>) -> Vec<Problem> {
             progress.entry(id).or_default().moving += 1;
         }
     }
+    let rate = describe_rate(lowest_rate(situation.fixed, image));
     let pending = progress.into_iter().map(|(id, Progress { moving, waiting })| {
         let when = match waiting.iter().min().filter(|left| !left.is_zero()) {
             Some(left) => format!("due in {}", in_words(*left)),
             None => "next in line".to_owned(),
         };
         let count = waiting.len();
-        let message = format!("healing replaces the unavailable replicas of broker {id}: {moving} moving, {count} {when}");
+        let message = format!("healing replaces the unavailable replicas of broker {id}: {moving} moving, {count} {when}; {rate}");
         Problem::new(Code::HealingPending, message).affecting("broker", [id])
     });
     let blocked = blocked.into_iter().map(|((id, brake), count)| {

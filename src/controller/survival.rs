@@ -20,16 +20,24 @@ fn racks(image: &MetadataImage) -> Racks {
     image.racks().map(|(id, rack)| (id, rack.clone())).collect()
 }
 
+pub(crate) fn minimum_of(
+    fixed: &StaticConfig,
+    image: &MetadataImage,
+    topic: &ottla_metadata::TopicImage,
+) -> MinInsyncReplicas {
+    ottla_config::min_insync_replicas(&Layers {
+        topic: image.topic_overrides(topic.id()),
+        cluster: image.cluster_overrides(),
+        ..Layers::of_static(fixed)
+    })
+}
+
 fn partitions<'a>(
     fixed: &'a StaticConfig,
     image: &'a MetadataImage,
 ) -> impl Iterator<Item = (&'a PartitionImage, MinInsyncReplicas)> {
     image.topics().iter().flat_map(|topic| {
-        let minimum = ottla_config::min_insync_replicas(&Layers {
-            topic: image.topic_overrides(topic.id()),
-            cluster: image.cluster_overrides(),
-            ..Layers::of_static(fixed)
-        });
+        let minimum = minimum_of(fixed, image, topic);
         topic.partitions().map(move |(_, it)| (&**it, minimum))
     })
 }

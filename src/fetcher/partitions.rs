@@ -14,13 +14,15 @@
 //! The caller passes in the time, and nothing here does I/O, so the simulator runs this code
 //! unchanged.
 
+mod healing;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_metadata::{BrokerId, ImageVersion, MetadataImage};
+use ottla_metadata::{BrokerId, ImageVersion, MetadataImage, PartitionImage};
 use ottla_platform::collect::CollectTree as _;
 use ottla_replica::following::{Answer, FromLeader, LeaderState};
 use ottla_replica::news::News;
@@ -62,15 +64,13 @@ impl Limit<'_> {
         self.throttle.is_set() && self.throttle.covers(self.image, partition, side)
     }
 
-    /// Whether the rate of healing applies. An operator's throttle takes its place. A copy that
-    /// `was_paced` keeps that rate, even if the replica that it replaces has returned.
-    fn paces(&self, key: ReplicaKey, was_paced: bool) -> bool {
-        let topic = self.image.topics().by_id(key.topic);
-        let partition = topic.and_then(|it| it.partition(key.partition));
-        partition.is_some_and(|it| {
-            self.throttle.paces(self.image, it, self.me)
-                || (was_paced && !it.isr.contains(&self.me))
-        }) && !self.covers(key)
+    fn partition(&self, key: ReplicaKey) -> Option<&PartitionImage> {
+        Some(
+            self.image
+                .topics()
+                .by_id(key.topic)?
+                .partition(key.partition)?,
+        )
     }
 }
 
@@ -87,6 +87,8 @@ struct Followed {
     /// Whether the last answer reached the leader's high watermark. Always false while no throttle
     /// is set.
     has_caught_up: bool,
+    /// Whether an answer has reached the high watermark, so that the rate of healing no longer applies.
+    has_fetched_backlog: bool,
     _watching: Watching,
 }
 
@@ -177,6 +179,8 @@ pub struct Partitions {
     throttled_by: Option<ImageVersion>,
     /// The copies to which the rate of healing applies.
     healing: BTreeMap<ReplicaKey, Backlog>,
+    /// The paused copies that must ask the rate of healing again when their timers expire.
+    indebted: BTreeSet<ReplicaKey>,
     /// The last reported leader state for each partition whose replica is not aligned yet, because
     /// the answer told it to truncate or arrived while its log was closed. The state is kept
     /// because a fetch session does not report an idle partition again.
@@ -206,6 +210,7 @@ impl Default for Partitions {
             throttled: BTreeSet::new(),
             throttled_by: None,
             healing: BTreeMap::new(),
+            indebted: BTreeSet::new(),
             unaligned: BTreeMap::new(),
             omitted: BTreeMap::new(),
             is_hurried: false,
@@ -236,6 +241,7 @@ impl Partitions {
             timer: None,
             backoff: BACKOFF,
             has_caught_up: false,
+            has_fetched_backlog: false,
             _watching: watching,
         };
         self.all.insert(key, followed);
@@ -249,6 +255,7 @@ impl Partitions {
         self.flushing.remove(&key);
         self.throttled.remove(&key);
         self.healing.remove(&key);
+        self.indebted.remove(&key);
         self.unaligned.remove(&key);
         self.session.want(key, None);
     }
@@ -272,6 +279,9 @@ impl Partitions {
             self.timers.pop_first();
             if let Some(followed) = self.all.get_mut(&key) {
                 (followed.timer, followed.is_paused, followed.stream) = (None, false, None);
+            }
+            if self.indebted.remove(&key) && limit.paces(key, true) {
+                self.pay(now, limit, key, 0);
             }
             due.insert(key);
         }
@@ -566,34 +576,8 @@ impl Partitions {
             _ => {}
         }
         followed.backoff.reset();
-        if expected.get() < data.high_watermark && limit.paces(key, self.healing.contains_key(&key))
-        {
-            let offsets = expected.get().abs_diff(requested.offset.get());
-            self.pace(now, limit, key, data, offsets);
-        } else {
-            self.healing.remove(&key);
-        }
+        self.pace(now, limit, (key, data), requested.offset..expected);
         self.examine(now, key);
-    }
-
-    /// Pauses a copy for as long as its last answer takes at the rate of healing.
-    fn pace(
-        &mut self,
-        now: MonoMillis,
-        limit: Limit<'_>,
-        key: ReplicaKey,
-        data: &PartitionData<'_>,
-        offsets: u64,
-    ) {
-        let backlog = self
-            .healing
-            .entry(key)
-            .or_insert_with(|| Backlog::new(data.high_watermark));
-        let bytes = backlog.share_of(data.high_watermark, offsets, records_of(data).len() as u64);
-        let pause = limit.throttle.healed(now, bytes);
-        if bytes > 0 && !pause.is_zero() {
-            self.pause_until(key, now.saturating_add(pause));
-        }
     }
 
     /// Pauses a partition, for longer after each consecutive failure.

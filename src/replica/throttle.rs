@@ -10,12 +10,13 @@
 //!   lags leaves its partition short of a copy.
 //! - The throttle never shortens a response. It delays later responses instead, so the average rate
 //!   holds for responses of any size.
-//! - Healing has a rate of its own on the follower, for the copies that no throttle covers.
+//! - The follower also paces the copies of healing that no throttle covers. They share its rate if
+//!   one is set, and otherwise have a default rate of their own.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_config::topic_keys;
+use ottla_config::{healing, topic_keys};
 use ottla_metadata::image::MoveThrottle;
 use ottla_metadata::{
     BrokerId, ConfigResource, MetadataImage, PartitionImage, PartitionIndex, TopicId,
@@ -28,9 +29,6 @@ use ottla_storage::time::MonoMillis;
 /// worth.
 const BURST_WINDOW: Duration = Duration::from_secs(1);
 
-/// The bytes per second at which a broker fetches the backlog of the copies that heal partitions.
-/// That is about a quarter of a gigabit link.
-const HEALING_RATE: u64 = 32 << 20;
 /// This is short, because each burst delays the clients' requests.
 const HEALING_BURST_WINDOW: Duration = Duration::from_millis(100);
 
@@ -139,11 +137,26 @@ impl Throttle {
             && image.is_being_healed(partition)
     }
 
-    /// Charges bytes to the rate of healing, and returns how long their partition must pause. If an
-    /// operator allows moves a higher rate, healing gets that rate too.
+    /// Charges bytes to the rate of healing, and returns how long their partition must pause.
     pub fn healed(&self, now: MonoMillis, bytes: u64) -> Duration {
-        let rate = self.rate().map_or(HEALING_RATE, |it| it.max(HEALING_RATE));
-        self.healing_bucket.lock().take_bytes(now, rate, bytes)
+        self.healed_at(self.rate(), now, bytes)
+    }
+
+    /// Like [`Self::healed`], for a partition that refuses writes until it is repaired. A set rate
+    /// can only make that faster.
+    pub fn healed_urgently(&self, now: MonoMillis, bytes: u64) -> Duration {
+        let rate = self.rate().filter(|it| *it >= healing::RATE_DEFAULT);
+        self.healed_at(rate, now, bytes)
+    }
+
+    fn healed_at(&self, set_rate: Option<u64>, now: MonoMillis, bytes: u64) -> Duration {
+        match set_rate {
+            Some(rate) => self.bucket.lock().take_bytes(now, rate, bytes),
+            None => self
+                .healing_bucket
+                .lock()
+                .take_bytes(now, healing::RATE_DEFAULT, bytes),
+        }
     }
 
     /// Whether replicating the partition to `follower` is throttled on this broker, `me`. `side`
@@ -249,6 +262,19 @@ mod tests {
                 (1_000_000..=1_000_000 + piece + 10_000).contains(&bytes),
                 "{piece}: {bytes}"
             );
+        }
+    }
+
+    #[test]
+    fn a_set_rate_replaces_that_of_healing_but_slows_no_urgent_repair() {
+        // The rate in MiB/s, and the seconds that 64 MiB take in a usual and in an urgent repair.
+        for (rate, expected) in [(None, [2, 2]), (Some(4), [16, 2]), (Some(64), [1, 1])] {
+            let pauses = [Throttle::healed, Throttle::healed_urgently].map(|charge| {
+                let throttle = Throttle::default();
+                throttle.set(rate.map(|it: u64| it << 20));
+                charge(&throttle, at_millis(0), 64 << 20).as_secs()
+            });
+            assert_eq!(pauses, expected, "{rate:?}");
         }
     }
 

@@ -89,6 +89,11 @@ impl super::Replica {
     pub fn flushes_on_ack(&self) -> bool {
         self.config.load().settings.flush_on_ack
     }
+
+    /// The partition's `min.insync.replicas`.
+    pub fn min_insync_replicas(&self) -> ottla_config::MinInsyncReplicas {
+        self.config.load().settings.min_insync_replicas
+    }
 }
 
 impl Led {

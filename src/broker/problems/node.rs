@@ -52,7 +52,7 @@ pub(super) fn disk_problems(broker: &Broker) -> Vec<Problem> {
         let mebibytes = sizes.iter().sum::<u64>().div_ceil(1 << 20);
         let path = dir.path().display();
         let message =
-            format!("logs that no replica uses, in {path}/*-stray: {count}, with {mebibytes} MiB");
+            format!("logs that no replica uses, in {path}/*-stray.* and {path}/*-stray: {count}, with {mebibytes} MiB");
         (count > 0).then(|| Problem::new(Code::StrayLogs, message).affecting("directory", [path]))
     });
     found.chain(strays).collect()

@@ -143,7 +143,9 @@ fn alter_resource_configs(
             let problem = format!("{MARKER}={END} cannot be combined with other keys.");
             return Err(AlterConfigsError::Conflict(problem));
         }
-        return Ok(throttles::requested_removal_records(image, &resource));
+        return Ok(throttles::requested_removal_records(
+            settings, image, &resource,
+        ));
     }
     let old = image.configs().find(&resource).cloned().unwrap_or_default();
     let mut new = match &change.change {

@@ -11,7 +11,7 @@
 pub(crate) mod healing;
 pub(crate) mod situation;
 
-use ottla_balance::{Draft, Extent, Room, draft, plan};
+use ottla_balance::{Draft, Extent, Room, draft, draft_first, plan};
 use ottla_config::{Layers, StaticConfig, broker_keys};
 use ottla_metadata::MetadataImage;
 use ottla_metadata::feature::Feature;
@@ -26,7 +26,8 @@ use situation::{Moves, Situation};
 
 /// The name of the setting that enables automatic balancing of replicas.
 pub(super) const BALANCE_ENABLE_KEY: &str = broker_keys::BALANCE_ENABLE.name;
-/// The maximum number of partitions that healing or balancing copies at the same time.
+/// The maximum number of partitions that healing or balancing copies at the same time. Only the
+/// repairs of partitions that refuse writes can exceed it.
 const CONCURRENT_MOVES_MAX: usize = 8;
 
 /// Whether `balance.enable` is true, so that the controller spreads replicas evenly over the
@@ -89,7 +90,8 @@ pub fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
         return Ok(());
     }
     let survey = Survey::default();
-    let situation = Situation::new(&StaticConfig::default(), image, &survey);
+    let fixed = StaticConfig::default();
+    let situation = Situation::new(&fixed, image, &survey);
     let mut places = situation.places();
     // A broker whose disks are full counts, because the decommission can wait for space there.
     for broker in image.brokers().iter().filter(|it| it.is_active()) {
@@ -166,15 +168,12 @@ impl<'a> Situation<'a> {
             Extent::EvenLoad
         };
         let partitions: Vec<_> = self.rows.iter().map(|row| self.movable(row)).collect();
-        let mut moves = self.moves_of(draft(&self.places(), &partitions, extent));
-        // A move that changes only the preferred leader copies no data, so it does not count
-        // towards `CONCURRENT_MOVES_MAX`.
-        let mut copied = 0;
-        moves.retain(|(row, replicas)| {
-            let is_copied = replicas.iter().any(|id| !row.partition.has_replica(*id));
-            copied += usize::from(is_copied);
-            !is_copied || copied <= CONCURRENT_MOVES_MAX
-        });
-        moves
+        // A move that changes only the preferred leader copies no data, so it does not count.
+        self.moves_of(draft_first(
+            &self.places(),
+            &partitions,
+            extent,
+            CONCURRENT_MOVES_MAX,
+        ))
     }
 }

@@ -23,6 +23,7 @@ mod downgrades;
 mod durability;
 mod elections;
 mod features;
+mod growing;
 mod handover;
 mod healing;
 mod heartbeat;

@@ -6,9 +6,11 @@
 //!   counts as moving during a reassignment, and while it has a replica on a broker that is being
 //!   decommissioned.
 //! - A broker's replication rates apply to all topics, so they are removed only when no throttled
-//!   topic is moving.
+//!   topic is moving. They also pace healing, so they stay while a repair copies or is next in line.
 //! - The controller cannot see moves between a broker's data directories. The rate limit for such
 //!   moves is therefore removed at the broker's request, or when the broker leaves the cluster.
+
+use std::cell::LazyCell;
 
 use ottla_config::move_throttle::{DIRECTORY_RATE, FOLLOWERS, LEADERS, MARKER, RATES};
 use ottla_metadata::feature::Feature;
@@ -16,7 +18,10 @@ use ottla_metadata::image::{Assignments, MoveThrottle};
 use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, Overrides, TopicId};
 
+use crate::Settings;
 use crate::command::{ConfigChange, ConfigOp};
+use crate::decide::spread::situation::Situation;
+use crate::survey::Survey;
 
 /// Whether `change` assigns `value` to the config key `MARKER`, which controls temporary throttles.
 /// Always false if the cluster's feature level is too low for that key.
@@ -69,11 +74,12 @@ pub(super) fn temporary_throttle_records(
 /// cluster, the throttles of all finished moves are removed. If it is a broker, its rate limit for
 /// moves between data directories is removed.
 pub(super) fn requested_removal_records(
+    settings: &Settings,
     image: &MetadataImage,
     resource: &ConfigResource,
 ) -> Vec<Record> {
     if *resource == ConfigResource::Cluster {
-        unneeded_throttle_removals(image)
+        unneeded_throttle_removals(settings, image, &Survey::default())
     } else if image.move_throttle(resource, DIRECTORY_RATE).is_some() {
         records_to_revert_throttle(image, resource, DIRECTORY_RATE)
     } else {
@@ -83,10 +89,17 @@ pub(super) fn requested_removal_records(
 
 /// Returns the records that remove the throttles that were set for replica moves and are no longer
 /// needed.
-pub(super) fn unneeded_throttle_removals(image: &MetadataImage) -> Vec<Record> {
-    let are_rates_needed = image.configs().iter().any(|(resource, values)| {
+pub(super) fn unneeded_throttle_removals(
+    settings: &Settings,
+    image: &MetadataImage,
+    survey: &Survey,
+) -> Vec<Record> {
+    let is_any_moving = image.configs().iter().any(|(resource, values)| {
         let is_throttled = values.contains_key(LEADERS) || values.contains_key(FOLLOWERS);
         is_throttled && matches!(resource, ConfigResource::Topic(id) if has_current_or_upcoming_move(image, *id))
+    });
+    let are_rates_needed = LazyCell::new(|| {
+        is_any_moving || Situation::new(&settings.fixed, image, survey).is_repairing()
     });
     let mut records = Vec::new();
     for (resource, key) in image.move_throttles() {
@@ -95,7 +108,7 @@ pub(super) fn unneeded_throttle_removals(image: &MetadataImage) -> Vec<Record> {
             ConfigResource::Broker(id) if key == DIRECTORY_RATE => {
                 image.brokers().find(*id).is_some()
             }
-            _ => are_rates_needed,
+            _ => *are_rates_needed,
         };
         if !is_needed {
             records.extend(records_to_revert_throttle(image, resource, key));

@@ -450,7 +450,8 @@ impl<Q, P> Driver<Q, P> {
             | Command::MoveReplicas(_)
             | Command::BalanceLeaders
             | Command::ReturnLeaders(_)
-            | Command::EndThrottles => ChangeCause::Preferred,
+            | Command::EndThrottles
+            | Command::EndThrottlesBeside(_) => ChangeCause::Preferred,
             Command::RecoverPartitions(command) if !command.is_chosen => ChangeCause::Recovery,
             Command::RecoverPartitions(_)
             | Command::ElectReplica(_)

@@ -110,7 +110,11 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
     /// and remove unneeded throttles.
     fn queue_due_delayed_commands(&mut self) {
         if self.is_active_controller() {
-            let due = self.delayed_commands.take_due_commands(clock::mono());
+            let survey = self.requests.survey.borrow().clone();
+            let image = self.publisher.image();
+            let due = self
+                .delayed_commands
+                .take_due_commands(clock::mono(), &image, &survey);
             self.waiting
                 .extend(due.into_iter().map(Request::without_responder));
         }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ottla_balance::{Draft, Hindrance, Room, heal};
+use ottla_balance::{Draft, Hindrance, Repairs, Room, heal_beside};
 use ottla_config::agreement;
 use ottla_metadata::image::Assignments;
 use ottla_metadata::{BrokerId, PartitionImage};
@@ -58,13 +58,16 @@ impl<'a> Situation<'a> {
             return Moves::new();
         }
         let mut due = Vec::new();
-        let mut running = 0;
+        let mut repairs = Repairs::default();
+        repairs.count_max = CONCURRENT_MOVES_MAX;
         for (position, row) in self.rows.iter().enumerate() {
             let partition = row.partition;
             if !self.image.is_being_healed(partition) || partition.leader.is_none() {
                 continue;
             }
-            running += usize::from(self.is_copying(partition));
+            if self.is_copying(partition) {
+                repairs.running.push(self.size(row));
+            }
             if sources(partition).any(|id| self.is_lost(partition, id)) {
                 let hopeless = self.hopeless_targets(partition).into_iter();
                 due.extend(hopeless.map(|id| (position, id)));
@@ -73,7 +76,20 @@ impl<'a> Situation<'a> {
         let absent = self.absent_replicas().into_iter();
         let lost = absent.filter(|it| it.outlook == Ok(Duration::ZERO));
         due.extend(lost.map(|it| (it.position, it.broker)));
-        self.moves_of(self.replace(&due, CONCURRENT_MOVES_MAX.saturating_sub(running)))
+        self.moves_of(self.replace(&due, repairs))
+    }
+
+    /// Whether a repair is copying, or is due and waits only for its turn.
+    pub(crate) fn is_repairing(&self) -> bool {
+        let mut partitions = self.rows.iter().map(|row| row.partition);
+        let is_next = || {
+            self.forecast()
+                .iter()
+                .any(|it| it.outlook == Ok(Duration::ZERO))
+        };
+        self.heals
+            && (partitions.any(|it| self.image.is_being_healed(it) && self.is_copying(it))
+                || (self.survey.overdue().next().is_some() && is_next()))
     }
 
     /// What will become of each unavailable replica if nothing changes.
@@ -81,7 +97,9 @@ impl<'a> Situation<'a> {
         let mut absent = self.absent_replicas();
         let free = absent.iter().filter(|it| it.outlook.is_ok());
         let free: Vec<_> = free.map(|it| (it.position, it.broker)).collect();
-        let draft = self.replace(&free, usize::MAX);
+        let mut repairs = Repairs::default();
+        repairs.count_max = usize::MAX;
+        let draft = self.replace(&free, repairs);
         let moves = draft.moves.iter().map(|it| (it.partition, &it.replicas));
         let moves: BTreeMap<_, _> = moves.collect();
         for one in absent.iter_mut().filter(|it| it.outlook.is_ok()) {
@@ -99,8 +117,17 @@ impl<'a> Situation<'a> {
     }
 
     /// Plans the replacement of replicas, each given by its partition's position and its broker.
-    fn replace(&self, replicas: &[(usize, BrokerId)], count_max: usize) -> Draft {
-        if replicas.is_empty() || count_max == 0 {
+    fn replace(&self, replicas: &[(usize, BrokerId)], mut repairs: Repairs) -> Draft {
+        let positions = replicas.iter().map(|(position, _)| *position);
+        let is_urgent = |position: &usize| {
+            self.rows
+                .get(*position)
+                .is_some_and(|row| self.is_below_minimum(row))
+        };
+        repairs.urgent = positions.filter(is_urgent).collect();
+        if replicas.is_empty()
+            || (repairs.running.len() >= repairs.count_max && repairs.urgent.is_empty())
+        {
             return Draft::default();
         }
         let mut places = self.places();
@@ -116,7 +143,7 @@ impl<'a> Situation<'a> {
                 partition.unusable.push(*broker);
             }
         }
-        heal(&places, &partitions, count_max)
+        heal_beside(&places, &partitions, repairs)
     }
 
     /// Ends the moves of healthy replicas to a lost broker, which would hold up balancing for ever.

@@ -18,6 +18,7 @@ use crate::survey::{Survey, Trouble};
 /// The facts from which automatic moves are planned. The survey may be older than the image, so
 /// only the image says whether a trouble exists.
 pub(crate) struct Situation<'a> {
+    pub(crate) fixed: &'a StaticConfig,
     pub(crate) image: &'a MetadataImage,
     pub(crate) survey: &'a Survey,
     /// All partitions, at the positions that the planner uses.
@@ -69,7 +70,11 @@ pub(crate) fn sources(partition: &PartitionImage) -> impl Iterator<Item = Broker
 }
 
 impl<'a> Situation<'a> {
-    pub(crate) fn new(fixed: &StaticConfig, image: &'a MetadataImage, survey: &'a Survey) -> Self {
+    pub(crate) fn new(
+        fixed: &'a StaticConfig,
+        image: &'a MetadataImage,
+        survey: &'a Survey,
+    ) -> Self {
         let mut rows = Vec::new();
         for (topic_number, topic) in image.topics().iter().enumerate() {
             rows.extend(topic.partitions().map(|(index, partition)| Row {
@@ -81,6 +86,7 @@ impl<'a> Situation<'a> {
         }
         let wait = healing::wait(fixed, image);
         Self {
+            fixed,
             image,
             survey,
             rows,
@@ -95,6 +101,19 @@ impl<'a> Situation<'a> {
 
     pub(crate) fn is_down(&self, id: BrokerId) -> bool {
         self.image.brokers().find(id).is_none_or(|it| it.is_fenced)
+    }
+
+    /// Whether the partition refuses writes with `acks=all`.
+    pub(super) fn is_below_minimum(&self, row: &Row<'_>) -> bool {
+        crate::survival::minimum_of(self.fixed, self.image, row.topic).is_missed_by(row.partition)
+    }
+
+    /// The size of the partition, or 0 if the disks were not measured.
+    pub(super) fn size(&self, row: &Row<'_>) -> u64 {
+        self.survey
+            .disks
+            .as_ref()
+            .map_or(0, |it| it.size(row.key()))
     }
 
     /// Whether the disks were measured, but not this broker's.
@@ -193,12 +212,11 @@ impl<'a> Situation<'a> {
         unusable.retain(|id| {
             self.image.is_unavailable(partition, *id) || self.trouble(partition, *id).is_some()
         });
-        let disks = self.survey.disks.as_ref();
         Movable {
             topic: row.topic_number,
             factor: replicas.len(),
             replicas,
-            bytes: disks.map_or(0, |it| it.size(row.key())),
+            bytes: self.size(row),
             out_of_sync: out_of_sync.collect(),
             unusable,
         }

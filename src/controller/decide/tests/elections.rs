@@ -164,7 +164,7 @@ fn run_timers_and_get_leader(
 ) -> i32 {
     let now = MonoMillis::ZERO.saturating_add(Duration::from_secs(second));
     timers.update_timers(now, &world.settings, &world.image);
-    for command in timers.take_due_commands(now) {
+    for command in timers.take_due_commands(now, &world.image, &std::sync::Arc::default()) {
         world.run(command);
     }
     world.partition("t", 0).leader.unwrap().get()

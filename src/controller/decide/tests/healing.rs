@@ -1,6 +1,7 @@
 //! Invariant H1: when the controller replaces a replica, and when it must not.
 
 use ottla_config::healing::{KEY, OFF};
+use ottla_config::move_throttle::{BEGIN, MARKER};
 use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST};
 use ottla_metadata::image::{Condition, Vacancy};
 use ottla_metadata::node::Seat;
@@ -310,4 +311,96 @@ fn a_voter_is_pinned_only_at_a_level_that_can_store_it() {
     assert_eq!(seat(&world), None);
     world.run(pin());
     assert_eq!(seat(&world), Some(Seat::Promised));
+}
+
+/// The partitions of `topic` that are being copied.
+fn moving(zoned: &Zoned, topic: &str) -> usize {
+    let partitions = zoned.world.topic(topic).partitions();
+    partitions.filter(|(_, it)| it.is_reassigning()).count()
+}
+
+/// Regression: empty partitions refused writes until one of eight large copies had ended.
+#[test]
+fn partitions_that_refuse_writes_do_not_wait_for_much_larger_repairs() {
+    let words = |word, count| vec![word; count].join(" ");
+    let mut zoned = Zoned::new("abcabc")
+        .with(&words("153", 9))
+        .with_topic("other", "456");
+    zoned.scale = 1000;
+    zoned.sizes.insert("t".to_owned(), 10_000);
+    let topics = [
+        ("half", 5000),
+        ("third", 3000),
+        ("small", 100),
+        ("tiny", 10),
+        ("empty", 0),
+    ];
+    for (name, size) in topics {
+        zoned = zoned.with_topic(name, &words("123", 9));
+        zoned.sizes.insert(name.to_owned(), size);
+    }
+
+    // The other topics have two replicas in sync, so only eight repairs run.
+    let large = (0..8).map(|partition| Reassignment {
+        topic: "t".to_owned(),
+        partition,
+        replicas: Some(vec![1, 5, 6]),
+    });
+    zoned
+        .world
+        .run(Command::AlterReassignments(AlterReassignments {
+            partitions: large.collect(),
+            allows_other_factor: false,
+        }));
+    zoned.stop(3);
+    zoned.wait(30);
+    let counts = |zoned: &Zoned| topics.map(|(name, _)| moving(zoned, name));
+    assert_eq!((moving(&zoned, "t"), counts(&zoned)), (8, [0; 5]));
+
+    // Eight empty partitions are at most twice the size of every other, so those wait for them.
+    zoned.stop(2);
+    zoned.wait(0);
+    assert_eq!((moving(&zoned, "t"), counts(&zoned)), (8, [0, 0, 0, 0, 8]));
+}
+
+#[test]
+fn a_throttle_lasts_while_a_repair_copies_or_is_next_in_line() {
+    let rate = ottla_config::move_throttle::RATES[1];
+    let is_kept = |zoned: &mut Zoned| {
+        let ops = [(rate, "1000000"), (MARKER, BEGIN)]
+            .map(|(key, value)| (key.to_owned(), ConfigOp::Set(Some(value.to_owned()))));
+        zoned.world.run(Command::AlterConfigs(AlterConfigs {
+            resources: vec![AlterResource {
+                resource: NamedResource::Broker("6".to_owned()),
+                change: ConfigChange::Incremental(ops.into()),
+            }],
+            validate_only: false,
+        }));
+        let survey = zoned.survey();
+        zoned.world.run(Command::EndThrottlesBeside(survey));
+        zoned.world.image.move_throttles().next().is_some()
+    };
+    let mut zoned = Zoned::new("abcabc").with(&["123"; 20].join(" "));
+    zoned.stop(3);
+    assert!(!is_kept(&mut zoned), "no repair is due");
+    zoned.assert_warns("a broker copies 32 MiB a second");
+    zoned.wait(30);
+    assert!(is_kept(&mut zoned), "eight repairs copy");
+    zoned.assert_warns("a broker copies 976 KiB a second, or 32 MiB for");
+    zoned.catch_up();
+    assert!(is_kept(&mut zoned), "the others are next in line");
+    zoned.room.insert(6, Some(200));
+    assert!(!is_kept(&mut zoned), "the others are blocked");
+}
+
+/// Regression: the new replica raised the derived minimum to 2, and transactions were refused.
+#[test]
+fn a_repair_does_not_put_a_partition_of_two_replicas_below_its_minimum() {
+    let mut zoned = Zoned::new("----").with("12 34");
+    zoned.stop(2);
+    zoned.wait(30);
+    let partition = zoned.world.partition("t", 0);
+    assert_eq!((partition.replicas.len(), partition.isr.len()), (3, 1));
+    assert!(!MinInsyncReplicas::Derived.is_missed_by(partition));
+    assert!(MinInsyncReplicas::Given(2).is_missed_by(partition));
 }

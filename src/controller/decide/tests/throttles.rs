@@ -137,9 +137,8 @@ fn a_new_throttle_postpones_the_removal_of_unneeded_throttles() {
         &world.image,
         &command_that_sets_config(THROTTLE_RATE_KEY, "5", true),
     );
-    assert!(timers.take_due_commands(at(8)).is_empty());
-    assert!(matches!(
-        timers.take_due_commands(at(9))[..],
-        [Command::EndThrottles]
-    ));
+    let mut due =
+        |seconds| timers.take_due_commands(at(seconds), &world.image, &std::sync::Arc::default());
+    assert!(due(8).is_empty());
+    assert!(matches!(due(9)[..], [Command::EndThrottles]));
 }

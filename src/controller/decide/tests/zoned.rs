@@ -9,7 +9,7 @@ use ottla_storage::time::MonoMillis;
 use super::*;
 use crate::survey::Clocks;
 
-/// Each disk holds 1 000 logs of this size.
+/// Each disk holds 1 000 logs of this size, which is the default.
 const LOG_BYTES: u64 = 100;
 
 pub(super) struct Zoned {
@@ -21,6 +21,10 @@ pub(super) struct Zoned {
     pub(super) room: BTreeMap<u8, Option<u64>>,
     /// The brokers that report a failed directory.
     pub(super) failed: BTreeSet<BrokerId>,
+    /// The size of each log of a topic, if it is not the default.
+    pub(super) sizes: BTreeMap<String, u64>,
+    /// The size of each disk, as a multiple of the default.
+    pub(super) scale: u64,
 }
 
 pub(super) fn number(id: BrokerId) -> u8 {
@@ -37,6 +41,8 @@ impl Zoned {
             voters: BTreeSet::new(),
             room: BTreeMap::new(),
             failed: BTreeSet::new(),
+            sizes: BTreeMap::new(),
+            scale: 1,
         };
         for (id, rack) in (1..).zip(racks.chars()) {
             zoned.join(id, rack);
@@ -45,7 +51,11 @@ impl Zoned {
     }
 
     /// Creates the topic "t". Each word is a partition, with one digit for each replica.
-    pub(super) fn with(mut self, partitions: &str) -> Self {
+    pub(super) fn with(self, partitions: &str) -> Self {
+        self.with_topic("t", partitions)
+    }
+
+    pub(super) fn with_topic(mut self, name: &str, partitions: &str) -> Self {
         let assignments = (0..)
             .zip(partitions.split(' '))
             .map(|(partition, digits)| Assignment {
@@ -54,18 +64,21 @@ impl Zoned {
             });
         let topic = NewTopic {
             assignments: assignments.collect(),
-            ..new_topic("t")
+            ..new_topic(name)
         };
         self.world.create_topic(topic).unwrap();
         self
     }
 
+    /// Every second broker from 20 on has two disks.
     pub(super) fn join(&mut self, id: u8, rack: char) {
-        let rack = (rack != '-').then(|| rack.to_string());
-        self.world.register_and_unfence(RegisterBroker {
-            rack,
-            ..registration(id)
-        });
+        let mut command = registration(id);
+        command.rack = (rack != '-').then(|| rack.to_string());
+        if id >= 20 && id.is_multiple_of(2) {
+            let second = Uuid::from_u128(9_000 + u128::from(id));
+            command.directories.push(DirectoryId::new(second));
+        }
+        self.world.register_and_unfence(command);
     }
 
     pub(super) fn stop(&mut self, id: u8) {
@@ -115,13 +128,21 @@ impl Zoned {
                 continue;
             };
             let mut space = Space::default();
-            space.add_directory(None, room * LOG_BYTES + 1, 1000 * LOG_BYTES);
+            let unit = self.scale * LOG_BYTES;
+            for _ in &broker.directories {
+                space.add_directory(None, room * unit + 1, 1000 * unit);
+            }
             let mut logs = Vec::new();
             for topic in image.topics().iter() {
                 let held = topic
                     .partitions()
                     .filter(|(_, it)| it.isr.contains(&broker.id));
-                logs.extend(held.map(|(index, _)| ((topic.id(), index), LOG_BYTES)));
+                let bytes = self
+                    .sizes
+                    .get(&**topic.name())
+                    .copied()
+                    .unwrap_or(LOG_BYTES);
+                logs.extend(held.map(|(index, _)| ((topic.id(), index), bytes)));
             }
             disks.add(broker.id, space, &logs);
         }

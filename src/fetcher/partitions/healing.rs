@@ -1,0 +1,87 @@
+//! Paces the copies of healing, by a pause after each answer with a part of their backlog.
+//!
+//! The last such answer counts too, or partitions that fit into one answer would copy at any speed.
+//! Its pause delays the fetch with which the copy joins the ISR.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use ottla_replica::ReplicaKey;
+use ottla_storage::Offset;
+use ottla_storage::time::MonoMillis;
+
+use super::{Backlog, Limit, PartitionData, Partitions, records_of};
+
+/// A longer pause is taken in steps, so that it notices a new rate.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+impl Limit<'_> {
+    /// Whether the rate of healing applies. An operator's throttle takes its place. A copy that
+    /// `was_paced` keeps that rate, even if the replica that it replaces has returned.
+    pub(super) fn paces(&self, key: ReplicaKey, was_paced: bool) -> bool {
+        self.partition(key).is_some_and(|it| {
+            self.throttle.paces(self.image, it, self.me)
+                || (was_paced && !it.isr.contains(&self.me))
+        }) && !self.covers(key)
+    }
+}
+
+impl Partitions {
+    /// Charges an answer with these `offsets` to the rate of healing, if that applies.
+    pub(super) fn pace(
+        &mut self,
+        now: MonoMillis,
+        limit: Limit<'_>,
+        (key, data): (ReplicaKey, &PartitionData<'_>),
+        offsets: Range<Offset>,
+    ) {
+        let known = self.healing.remove(&key);
+        let Some(followed) = self.all.get_mut(&key) else {
+            return;
+        };
+        if followed.has_fetched_backlog
+            || offsets.start.get() >= data.high_watermark
+            || !limit.paces(key, known.is_some())
+        {
+            return;
+        }
+        let mut backlog = known.unwrap_or(Backlog::new(data.high_watermark));
+        let count = offsets.end.get().abs_diff(offsets.start.get());
+        let bytes = backlog.share_of(data.high_watermark, count, records_of(data).len() as u64);
+        followed.has_fetched_backlog = offsets.end.get() >= data.high_watermark;
+        if !followed.has_fetched_backlog {
+            self.healing.insert(key, backlog);
+        }
+        if bytes > 0 {
+            self.pay(now, limit, key, bytes);
+        }
+    }
+
+    /// Charges `bytes`, and pauses the copy until the rate has covered all bytes so far.
+    pub(super) fn pay(&mut self, now: MonoMillis, limit: Limit<'_>, key: ReplicaKey, bytes: u64) {
+        let found = self.all.get(&key).zip(limit.partition(key));
+        let is_urgent = found.is_some_and(|(followed, partition)| {
+            followed
+                .replica
+                .min_insync_replicas()
+                .is_missed_by(partition)
+        });
+        let pause = if is_urgent {
+            limit.throttle.healed_urgently(now, bytes)
+        } else {
+            limit.throttle.healed(now, bytes)
+        };
+        if pause.is_zero() {
+            return;
+        }
+        // Throttled copies share a set rate, and fetch only while nothing is owed. They would never
+        // get a turn if each of these copies waited only for its own bytes.
+        if pause > PAUSE_MAX || limit.throttle.is_set() {
+            self.indebted.insert(key);
+        }
+        self.pause_until(
+            key,
+            now.saturating_add(pause.clamp(Duration::from_millis(1), PAUSE_MAX)),
+        );
+    }
+}
