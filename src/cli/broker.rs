@@ -20,6 +20,9 @@ pub(super) enum Command {
     #[command(subcommand)]
     Config(config::Command),
     /// Move leadership away from brokers wherever possible, until they are recommissioned
+    ///
+    /// A drain also stops healing for these brokers: their replicas are not replaced, however long they
+    /// are down.
     Drain(drain::Options),
     /// Remove a broker permanently: its replicas move to other brokers, and then its node exits
     Decommission(decommission::Options),

@@ -100,7 +100,7 @@ async fn examine(client: &Client, entrance: Entrance, notes: &mut Notes) {
     let Entrance { address, cluster } = entrance;
     let is_remote = visit::is_loopback(&address).await == Some(false);
     let mut client = client.only(address);
-    let metadata = match client.metadata(Topics::All).await {
+    let mut metadata = match client.metadata(Topics::All).await {
         Ok(metadata) => metadata,
         Err(error) => {
             let problem = format!("the cluster does not list its brokers: {error}");
@@ -141,14 +141,22 @@ async fn examine(client: &Client, entrance: Entrance, notes: &mut Notes) {
         setups.push(setup);
     }
     setups.resize(setups.len().max(cluster.brokers.len()), Setup::default());
-    notes.advice = advice::about(&setups);
+    notes.advice = advice::about(&setups)
+        .into_iter()
+        .map(str::to_owned)
+        .collect();
 
+    reassign::note_additions(&client, &mut metadata).await;
     let mut outcomes = vec![
         (
             Check::Replication,
             replicas(&mut client, &cluster, &metadata, notes).await,
         ),
         (Check::Replication, throttles(&mut client, notes).await),
+        (
+            Check::Replication,
+            balance(&mut client, &metadata, notes).await,
+        ),
         (Check::Groups, groups(&mut client, notes).await),
     ];
     if metadata.brokers.keys().any(|id| !brokers.contains(id)) {
@@ -175,6 +183,22 @@ async fn replicas(
         .iter()
         .filter_map(|(name, settings)| Some((name.as_str(), min_insync_replicas(settings)?)));
     replication::minimums(metadata, minimums, notes);
+    Ok(())
+}
+
+/// An uneven cluster may be intended, so this is only advice.
+async fn balance(client: &mut Client, metadata: &Metadata, notes: &mut Notes) -> Result<()> {
+    let underused = reassign::uneven::underused_brokers(client, metadata).await?;
+    if !underused.is_empty() {
+        let each = underused
+            .iter()
+            .map(|it| format!("broker {} has {} of {}", it.broker, it.replicas, it.share));
+        notes.advice.push(format!(
+            "some brokers have less than half of their share of the replicas ({}); run `ottla reassign plan --balance --out \
+             plan.json` and `ottla reassign apply plan.json --throttle 50MiB`, or `ottla reassign auto on` (docs/moving.md)",
+            listed(each)
+        ));
+    }
     Ok(())
 }
 

@@ -106,6 +106,8 @@ struct Member {
     lag: Option<i64>,
     last_fetch_ms: Option<i64>,
     last_caught_up_ms: Option<i64>,
+    /// Whether it has not answered the leader for several heartbeats.
+    silent: bool,
     address: Option<String>,
 }
 
@@ -214,23 +216,14 @@ impl Quorum {
         let silent = self.members.iter().filter(|one| {
             one.role == VOTER
                 && one.is_only_controller()
-                && (self.is_silent(one) || one.lag.is_none_or(|lag| lag > LAG_MAX))
+                && (one.silent || one.lag.is_none_or(|lag| lag > LAG_MAX))
         });
         silent.map(|one| one.id).collect()
     }
 
     pub(super) fn answering_voters(&self) -> Vec<i32> {
         let voters = self.members.iter().filter(|one| one.role != OBSERVER);
-        voters
-            .filter(|one| !self.is_silent(one))
-            .map(|one| one.id)
-            .collect()
-    }
-
-    fn is_silent(&self, member: &Member) -> bool {
-        let leader = self.members.iter().find(|one| one.role == LEADER);
-        let now = leader.and_then(|it| it.last_fetch_ms);
-        member.last_fetch_ms < now.map(|now| now - SILENT_AFTER_MS)
+        voters.filter(|one| !one.silent).map(|one| one.id).collect()
     }
 
     fn add_roles(&mut self, described: DescribeNodesResponse) {
@@ -299,11 +292,25 @@ impl Quorum {
             };
             Member::of(one, role, end, address_of(quorum, one.replica_id))
         });
+        let mut members: Vec<_> = members.collect();
+        let now = members
+            .iter()
+            .find(|one| one.role == LEADER)
+            .and_then(|it| it.last_fetch_ms);
+        for member in &mut members {
+            // An observer that has everything gets fewer heartbeats.
+            let patience = if member.role == OBSERVER {
+                3 * SILENT_AFTER_MS
+            } else {
+                SILENT_AFTER_MS
+            };
+            member.silent = member.last_fetch_ms < now.map(|now| now - patience);
+        }
         Self {
             leader,
             term: partition.leader_epoch,
             high_watermark: partition.high_watermark,
-            members: members.collect(),
+            members,
             awaited_voters: None,
         }
     }
@@ -334,6 +341,7 @@ impl Member {
                 .map(|(leader, end)| leader.saturating_sub(end).max(0)),
             last_fetch_ms: known(state.last_fetch_timestamp),
             last_caught_up_ms: known(state.last_caught_up_timestamp),
+            silent: false,
             address,
         }
     }

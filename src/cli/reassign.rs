@@ -22,6 +22,7 @@ mod release;
 mod retarget;
 mod status;
 mod throttle;
+pub(crate) mod uneven;
 mod verify;
 mod weakening;
 

@@ -122,6 +122,11 @@ impl Partition {
         }
     }
 
+    /// The number of replicas without those that a move is adding.
+    pub const fn replication_factor(&self) -> usize {
+        self.replicas.len().saturating_sub(self.adding.len())
+    }
+
     pub fn is_under_replicated(&self) -> bool {
         is_under_replicated(self.isr.len(), self.replicas.len(), self.adding.len())
     }
@@ -130,8 +135,7 @@ impl Partition {
     /// requires more in-sync replicas than the partition has replicas, not counting those that a
     /// move is adding.
     pub fn is_under_min_isr(&self, min_isr: Option<usize>) -> bool {
-        let settled = self.replicas.len().saturating_sub(self.adding.len());
-        let required = min_isr.unwrap_or(0).min(settled);
+        let required = min_isr.unwrap_or(0).min(self.replication_factor());
         self.leader.is_none() || self.isr.len() < required
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
-use ottla_client::{Client, Topics};
+use ottla_client::{Client, Metadata, Topics};
 use serde::Serialize;
 
 use super::assignments;
@@ -40,6 +40,16 @@ struct Described {
     directories: Option<Vec<Directory>>,
     /// By size, the largest first
     topics: Vec<Topic>,
+    /// The replicas that the metadata give the broker, which are known even while it is down.
+    assigned: Vec<Assigned>,
+}
+
+#[derive(Debug, Serialize)]
+struct Assigned {
+    topic: String,
+    replicas: usize,
+    in_sync: usize,
+    leaders: usize,
 }
 
 #[derive(Debug, Serialize)]
@@ -75,6 +85,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let metadata = client.metadata(Topics::All).await?;
     let mut assignments = assignments::of_all(&mut client, &cluster).await?;
     let (directories, topics) = directories(&client, id).await.unzip();
+    let assigned = assigned_to(&metadata, id);
     let described = Described {
         id,
         host: broker.host.clone(),
@@ -82,20 +93,28 @@ pub(super) async fn run(options: Options) -> Result<()> {
         rack: broker.rack.clone(),
         state: broker.state(),
         assignments: assignments.remove(&id).unwrap_or_else(|| "all".to_owned()),
-        leaders: metadata
-            .partitions()
-            .filter(|one| one.leader == Some(id))
-            .count(),
-        replicas: metadata
-            .partitions()
-            .filter(|one| one.replicas.contains(&id))
-            .count(),
+        leaders: assigned.iter().map(|it| it.leaders).sum(),
+        replicas: assigned.iter().map(|it| it.replicas).sum(),
         release: facts::releases(&client, &[id]).await.remove(&id),
         directories,
         topics: topics.unwrap_or_default(),
+        assigned,
     };
     crate::access::note_hidden(&mut client, "topics").await;
     print(&described, options.reporting.format())
+}
+
+fn assigned_to(metadata: &Metadata, id: i32) -> Vec<Assigned> {
+    let topics = metadata.topics.iter().map(|(name, topic)| {
+        let partitions = || topic.partitions.values();
+        Assigned {
+            topic: name.clone(),
+            replicas: partitions().filter(|it| it.replicas.contains(&id)).count(),
+            in_sync: partitions().filter(|it| it.isr.contains(&id)).count(),
+            leaders: partitions().filter(|it| it.leader == Some(id)).count(),
+        }
+    });
+    topics.filter(|it| it.replicas > 0).collect()
 }
 
 /// Returns the broker's directories and the size of each topic, or `None` if the broker does not
@@ -149,9 +168,14 @@ impl Report for Described {
             printable(&optional(self.release.as_ref()))
         )?;
         let Some(directories) = &self.directories else {
+            let reason = if self.state == "fenced" {
+                "it is down or fenced"
+            } else {
+                "it does not answer or this user lacks permission"
+            };
             return writeln!(
                 out,
-                "\nthe broker's disk usage is unknown, because it does not answer or this user lacks permission"
+                "\nthe broker's disk usage is unknown, because {reason}"
             );
         };
         writeln!(out)?;

@@ -76,10 +76,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     let mut brokers: Vec<i32> = metadata.brokers.keys().copied().collect();
     if let Some(id) = options.broker {
-        ensure!(
-            brokers.contains(&id),
-            "broker {id} is down or does not exist, and no other broker has its history"
-        );
+        if !brokers.contains(&id) {
+            let registered = client.cluster().await?.brokers;
+            ensure!(
+                registered.iter().any(|it| it.id == id),
+                "there is no broker {id}: `ottla broker list` shows them"
+            );
+            anyhow::bail!("broker {id} is down, and no other broker has its history");
+        }
         brokers = vec![id];
     }
     let query = options.query();

@@ -15,7 +15,7 @@ use crate::output::Table;
 use crate::quorum::Quorum;
 use crate::reassign::broker_ids;
 
-/// The most partitions that the JSON names for one loss.
+/// The most partitions and topics that the JSON names for one loss.
 const NAMES_MAX: usize = 100;
 
 #[derive(Debug, Serialize)]
@@ -23,6 +23,8 @@ pub(super) struct Survival {
     /// The number of partitions that were checked: those whose settings the user may read.
     checked_partitions: usize,
     losses: Vec<Loss>,
+    /// The topics that each of the `losses` stops, at the same positions.
+    stopped_topics: Vec<StoppedTopics>,
     /// Whether every node has a rack. Otherwise a rack may have more nodes than it seems to.
     are_racks_known: bool,
 }
@@ -34,8 +36,15 @@ struct Loss {
     name: String,
     stops_quorum: bool,
     stopped_partitions: usize,
-    /// The first of those partitions.
+    /// The first of those partitions. Those of internal topics come last.
     partitions: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct StoppedTopics {
+    count: usize,
+    /// The first of them. Internal topics come last.
+    names: Vec<String>,
     #[serde(skip)]
     summary: String,
 }
@@ -63,7 +72,11 @@ impl Survival {
             .filter_map(|(id, rack)| Some((BrokerId::from_wire(id)?, rack)));
         let mut names = Vec::new();
         let mut partitions = Vec::new();
-        for (name, topic) in &metadata.topics {
+        let mut topics = Vec::from_iter(&metadata.topics);
+        topics.sort_by_key(|(name, topic)| {
+            topic.is_internal || *name == ottla_metadata::schemas::TOPIC
+        });
+        for (name, topic) in topics {
             let Some(&Some(minimum)) = minimums.get(name) else {
                 continue;
             };
@@ -73,40 +86,50 @@ impl Survival {
                 } else {
                     Vec::new()
                 };
-                let factor = one.replicas.len().saturating_sub(one.adding.len());
+                let factor = one.replication_factor();
                 partitions.push(Members::of_partition(working, factor, minimum));
-                names.push(format!("{name}-{index}"));
+                names.push((name, index));
             }
         }
         let quorum = Members::of_quorum(broker_ids(&quorum.answering_voters()), voters.len());
-        let losses = outages(&racks.collect_tree(), &quorum, &partitions)
+        let (losses, stopped_topics) = outages(&racks.collect_tree(), &quorum, &partitions)
             .into_iter()
             .map(|outage| {
                 let stopped = outage
                     .partitions
                     .iter()
                     .filter_map(|position| names.get(*position));
-                Loss {
+                let mut topics: Vec<_> = stopped.clone().map(|(topic, _)| *topic).collect();
+                topics.dedup();
+                let stopped = stopped.map(|(topic, index)| format!("{topic}-{index}"));
+                let loss = Loss {
                     kind: outage.loss.kind(),
                     name: outage.loss.name(),
                     stops_quorum: outage.stops_quorum,
                     stopped_partitions: outage.partitions.len(),
-                    summary: listed(stopped.clone()),
-                    partitions: stopped.take(NAMES_MAX).cloned().collect(),
-                }
-            });
+                    partitions: stopped.take(NAMES_MAX).collect(),
+                };
+                let topics = StoppedTopics {
+                    count: topics.len(),
+                    summary: listed(&topics),
+                    names: topics.into_iter().take(NAMES_MAX).cloned().collect(),
+                };
+                (loss, topics)
+            })
+            .unzip();
         Some(Self {
             checked_partitions: partitions.len(),
-            losses: losses.collect(),
+            losses,
+            stopped_topics,
             are_racks_known,
         })
     }
 
     /// Lists only the losses that would stop something.
     pub(super) fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        let losses = self.losses.iter();
+        let losses = self.losses.iter().zip(&self.stopped_topics);
         let fatal: Vec<_> = losses
-            .filter(|it| it.stops_quorum || it.stopped_partitions > 0)
+            .filter(|(it, _)| it.stops_quorum || it.stopped_partitions > 0)
             .collect();
         if fatal.is_empty() {
             let count = self.checked_partitions;
@@ -120,13 +143,13 @@ impl Survival {
                 "the quorum and {count} partitions survive the loss of any one {what}"
             );
         }
-        let mut table = Table::new(&["WITHOUT", "QUORUM", "STOPPED", "PARTITIONS"]);
-        for one in fatal {
+        let mut table = Table::new(&["WITHOUT", "QUORUM", "STOPPED", "TOPICS"]);
+        for (one, topics) in fatal {
             table.row([
                 &format!("{} {}", one.kind, one.name),
                 &if one.stops_quorum { "stops" } else { "works" },
                 &one.stopped_partitions,
-                &one.summary,
+                &topics.summary,
             ]);
         }
         table.write(out)

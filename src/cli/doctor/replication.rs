@@ -13,7 +13,9 @@ use crate::output::joined;
 /// The fewest replicas that a partition of the topic has.
 fn factor(topic: &Topic) -> Option<usize> {
     let partitions = topic.partitions.values();
-    partitions.map(|one| one.replicas.len()).min()
+    partitions
+        .map(ottla_client::Partition::replication_factor)
+        .min()
 }
 
 /// Notes one finding about all of `topics`, if there are any.

@@ -110,7 +110,7 @@ pub(super) struct Notes {
     skipped: BTreeMap<(String, Vec<Check>), BTreeSet<i32>>,
     /// The brokers concerned, by message.
     warnings: BTreeMap<String, BTreeSet<i32>>,
-    pub(super) advice: Vec<&'static str>,
+    pub(super) advice: Vec<String>,
 }
 
 impl Notes {
@@ -185,7 +185,7 @@ pub(super) struct Diagnosis {
     passed: Vec<Check>,
     problems: Vec<Problem>,
     warnings: Vec<Warning>,
-    advice: Vec<&'static str>,
+    advice: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use ottla_balance::Standing;
 use ottla_client::{Client, Topics};
+use ottla_config::healing::RATE_DEFAULT;
 use ottla_platform::collect::CollectTree as _;
 use serde::Serialize;
 use tokio::time::sleep;
@@ -41,6 +42,9 @@ pub(super) struct Status {
     silent_brokers: Vec<i32>,
     /// The lowest rate limit for moves on any broker, in bytes per second. Null if unlimited.
     throttle_bytes: Option<u64>,
+    /// The lowest rate at which a broker copies the backlog of repairs, in bytes per second. Null if
+    /// healing is off.
+    healing_bytes_per_second: Option<u64>,
     #[serde(skip)]
     has_decommission: bool,
 }
@@ -67,6 +71,9 @@ struct Move {
     /// Whether it takes a replica off a leaving or dead broker.
     #[serde(skip)]
     must_finish: bool,
+    /// Whether it replaces an offline replica, and is no decommission.
+    #[serde(skip)]
+    is_repair: bool,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
@@ -126,6 +133,7 @@ impl Status {
             ongoing.retain(|name, _| names.contains(name));
         }
         let throttle_bytes = throttle::rate(client).await?;
+        let healing_bytes_per_second = throttle::healing_rate(client).await?;
         let metadata = client.metadata(Topics::All).await?;
         let brokers: Vec<_> = metadata.brokers.keys().copied().collect();
         let dirs = log_dirs::query(client, &brokers, of.map(moves::by_topic).as_ref()).await;
@@ -172,9 +180,10 @@ impl Status {
                 must_finish: sources
                     .iter()
                     .any(|id| offline.contains(id) || standing.leaving.contains(id)),
+                is_repair: sources.iter().any(|id| offline.contains(id)) && !sources.iter().any(|id| standing.leaving.contains(id)),
                 purpose: standing
                     .purpose_beside(&ongoing.origin(), &ongoing.target(), offline)
-                    .unwrap_or_else(|| "chosen by hand, or for even disk use".to_owned()),
+                    .unwrap_or_else(|| "chosen by hand, for even disk use, or to replace a replica that has returned".to_owned()),
                 replicas: ongoing.target(),
                 copied_bytes: copied.sum(),
                 total_bytes: whole * targets.len() as u64,
@@ -193,6 +202,7 @@ impl Status {
                 cluster.brokers.iter().map(|broker| broker.id),
             ),
             throttle_bytes,
+            healing_bytes_per_second,
             has_decommission: !standing.leaving.is_empty(),
         })
     }
@@ -233,6 +243,7 @@ impl Status {
         let mut parts = Vec::from_iter(progress("partitions move", remote));
         parts.extend(progress("replicas move to other directories", local));
         parts.extend(rate.map(|rate| format!("at {rate} a second at most")));
+        parts.extend(self.rate_of_repairs());
         let waiting = self.moves.iter().filter(|one| !one.waits_for.is_empty());
         let brokers: BTreeSet<_> = waiting
             .clone()
@@ -248,6 +259,21 @@ impl Status {
         }
         parts.extend(self.advice());
         parts.join("; ")
+    }
+
+    /// Says what the throttle does not show about the speed of the repairs, if any run.
+    fn rate_of_repairs(&self) -> Option<String> {
+        let has_repairs = self.moves.iter().any(|it| it.is_repair);
+        let rate = self.healing_bytes_per_second.filter(|_| has_repairs)?;
+        if rate < RATE_DEFAULT {
+            Some(format!(
+                "repairs of partitions that refuse writes copy {} a second, unless a throttle lists them",
+                bytes(RATE_DEFAULT)
+            ))
+        } else {
+            (self.throttle_bytes != Some(rate))
+                .then(|| format!("repairs copy {} a second on each broker", bytes(rate)))
+        }
     }
 
     /// Names each broker that moves cannot finish without.

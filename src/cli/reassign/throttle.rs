@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
 use ottla_client::{Client, Topics};
+use ottla_config::healing;
 use ottla_config::move_throttle::{BEGIN, FOLLOWERS, LEADERS, MARKER, RATES};
 use ottla_metadata::feature::Feature;
 use ottla_platform::collect::CollectTree as _;
@@ -170,12 +171,33 @@ pub(crate) async fn ends_by_itself(client: &mut Client) -> Result<bool> {
 
 /// The lowest rate limit of any broker, if there is one.
 pub(super) async fn rate(client: &mut Client) -> Result<Option<u64>> {
-    let brokers = client.cluster().await?.brokers;
-    let brokers: Vec<_> = brokers.iter().map(|one| one.id.to_string()).collect();
-    let found = configs::described(client, Kind::Broker, &brokers, &RATES).await?;
-    let rates = found.iter().filter_map(|(_, value)| value.parse().ok());
+    lowest_limit(client, &RATES).await
+}
+
+/// The lowest rate at which a broker copies the backlog of repairs, or `None` if healing is off.
+pub(super) async fn healing_rate(client: &mut Client) -> Result<Option<u64>> {
+    let waits = values_of_brokers(client, &[healing::KEY]).await?;
+    if waits.iter().any(|wait| wait == healing::OFF) || !supports(client, Feature::Healing).await? {
+        return Ok(None);
+    }
+    let [_, follower, _] = RATES;
+    let limit = lowest_limit(client, &[follower]).await?;
+    Ok(Some(limit.unwrap_or(healing::RATE_DEFAULT)))
+}
+
+async fn lowest_limit(client: &mut Client, keys: &[&str]) -> Result<Option<u64>> {
+    let values = values_of_brokers(client, keys).await?;
+    let rates = values.iter().filter_map(|value| value.parse().ok());
     // The maximum value means no limit.
     Ok(rates.filter(|rate| *rate < i64::MAX as u64).min())
+}
+
+/// The values that any broker has for these settings, apart from the defaults.
+async fn values_of_brokers(client: &mut Client, keys: &[&str]) -> Result<Vec<String>> {
+    let brokers = client.cluster().await?.brokers;
+    let brokers: Vec<_> = brokers.iter().map(|one| one.id.to_string()).collect();
+    let found = configs::described(client, Kind::Broker, &brokers, keys).await?;
+    Ok(found.into_iter().map(|(_, value)| value).collect())
 }
 
 /// Whether a broker, which may have left the cluster, has a rate.

@@ -238,7 +238,7 @@ impl Known {
         mut configs: Vec<Setting>,
     ) -> Option<TopicDescription> {
         let topic = self.metadata.topics.get(&name)?;
-        let factors = topic.partitions.values().map(|one| one.replicas.len());
+        let factors = topic.partitions.values().map(Partition::replication_factor);
         let min_isr = min_insync_replicas(&configs);
         configs.retain(|setting| !options.overrides || setting.source() == OF_TOPIC);
         let wanted = topic

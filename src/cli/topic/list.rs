@@ -82,7 +82,7 @@ struct Known {
 impl Known {
     fn listed(&self, name: &str, topic: &Topic) -> Listed {
         let partitions = || topic.partitions.values();
-        let factors = partitions().map(|partition| partition.replicas.len());
+        let factors = partitions().map(ottla_client::Partition::replication_factor);
         let leaderless = partitions().filter(|one| !self.metadata.is_available(one));
         let spans = topic.partitions.keys().map(|index| {
             let (start, end) = self.ends.get(&(name.to_owned(), *index))?;
@@ -153,8 +153,10 @@ pub(super) async fn run(options: Options) -> Result<()> {
         ends: Ends::new(),
         metadata,
     };
-    if options.reporting.format() == OutputFormat::Json {
+    if !options.columns.quiet {
         note_additions(&client, &mut known.metadata).await;
+    }
+    if options.reporting.format() == OutputFormat::Json {
         let keys = [RETENTION_MS, RETENTION_BYTES, CLEANUP_POLICY];
         known.settings = described(&mut client, &names, Some(&keys)).await?;
     }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::lab::http::{http_address, shows};
 use crate::lab::problems::Health as _;
-use crate::lab::{IDS, Lab, until};
+use crate::lab::{IDS, Lab, until, until_answer};
 
 /// Three founders, and the topic `t` with one replica and one record on each.
 fn founders_in(racks: [&str; 3]) -> Lab {
@@ -130,6 +130,63 @@ fn a_dead_brokers_replica_is_replaced_once_its_rack_has_a_destination() {
     );
     assert!(lab.json("broker describe 3")["directories"][0]["stray_bytes"].as_u64() > Some(0));
     assert_eq!(lab.run("consume t --from-beginning --exit", ""), "first\n");
+}
+
+/// Regression: partitions that fit into one fetch were copied at any speed, and a lower rate was
+/// ignored. The topic showed four replicas meanwhile.
+#[test]
+fn a_repair_keeps_to_a_low_rate_until_the_operator_raises_it() {
+    let mut lab = founders_in(["a", "b", "c"]);
+    lab.run("topic create empty -p 1 -r 3", "");
+    lab.run("produce t", &"x".repeat(100_000));
+    let _fourth = join(&lab, 4, "c");
+    assert_eq!(
+        lab.json("reassign status")["healing_bytes_per_second"],
+        32 << 20
+    );
+    lab.run(
+        "broker config set follower.replication.throttled.rate=100",
+        "",
+    );
+    lab.run("broker config set balance.repair.after.ms=1s", "");
+    lab.kill(3);
+    let moves = || lab.json("reassign status")["moves"].clone();
+    let is_waiting = |moves: &Value| moves[1].is_null() && moves[0]["topic"] == "t";
+    until_answer(moves, is_waiting);
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    assert!(is_waiting(&moves()));
+    assert_eq!(lab.json("reassign status")["healing_bytes_per_second"], 100);
+    assert_has(
+        message(&lab.until_problem("healing-pending", "broker:3")),
+        "copies 100 bytes a second",
+    );
+    assert_eq!(
+        lab.json("topic describe t")["topics"][0]["replication_factor"],
+        3
+    );
+    let listed = lab.run("topic list", "");
+    assert!(!listed.contains('4'), "{listed}");
+
+    lab.run(
+        "broker config set follower.replication.throttled.rate=1000000",
+        "",
+    );
+    until_replicas(&lab, [1, 2, 4]);
+}
+
+/// Regression: the table named only `__consumer_offsets`, and nothing mentioned the empty broker.
+#[test]
+fn the_status_names_the_topics_at_risk_and_the_doctor_an_empty_broker() {
+    let lab = founders_in(["a", "a", "b"]);
+    lab.run("consume t --group g --from-beginning -n 1", "");
+    let status = lab.run("cluster status", "");
+    assert_has(&status, "t, __consumer_offsets");
+    let advice = || lab.try_run("doctor", "").stdout();
+    assert!(!advice().contains("less than half"));
+    let _fourth = join(&lab, 4, "b");
+    until_answer(advice, |said| {
+        said.contains("advice: some brokers have less than half of their share of the replicas (broker 4 has 0 of")
+    });
 }
 
 #[test]
