@@ -23,13 +23,15 @@ export interface Partition {
 }
 export interface Description { name: string; configs: Setting[]; partitions: Partition[] }
 export interface Broker { id: number; rack: string | null; host: string; port: number; state: string; assignments: string; controller: boolean; leaders: number; replicas: number; release: string | null }
+export interface Assigned { topic: string; replicas: number; in_sync: number; leaders: number }
 export interface Directory { path: string; error: string | null; cordoned: boolean; log_bytes: number; free_bytes: number | null; total_bytes: number | null }
-export interface Loss { kind: string; name: string; stops_quorum: boolean; stopped_partitions: number; partitions: string[] }
+export interface Loss { kind: string; name: string; stops_quorum: boolean; stopped_partitions: number }
+export interface StoppedTopics { count: number; names: string[] }
 export interface Offsets { start_offset: number; end_offset: number }
 export interface DamagedReplica { topic: string; partition: number; broker: number; state: string; missing: Offsets[]; lost: Offsets[] }
 export interface Problem { code: string; severity: string; node: number | null; affects: string[]; since_ms: number; message: string; cure: string }
 export interface Happening { broker: number; kind: string; since_ms: number; until_ms: number | null; problem: Problem | null }
-export interface Voter { id: number; role: string; process_roles: string[] | null; lag: number | null; address: string | null }
+export interface Voter { id: number; role: string; process_roles: string[] | null; lag: number | null; silent: boolean; address: string | null }
 export interface Move { topic: string; partition: number; adding: number[]; removing: number[]; copied_bytes: number; total_bytes: number; waits_for: number[] }
 export interface PlannedMove { topic: string; partition: number; from: number[]; to: number[]; bytes: number }
 export interface DirectoryMove { topic: string; partition: number; broker: number; to: string; copied_bytes: number; total_bytes: number }
@@ -73,13 +75,13 @@ export interface Reports {
     cluster_id: string; controller: number | null; topics: number; partitions: number; problems: Problem[]; not_checked: { node: number | null; reason: string }[];
     leaderless_partitions: number; under_min_isr_partitions: number; under_replicated_partitions: number;
     brokers: { id: number; host: string; port: number; fenced: boolean }[]; quorum: { members: Voter[] } | null;
-    survival: { checked_partitions: number; losses: Loss[] } | null;
+    survival: { checked_partitions: number; losses: Loss[]; stopped_topics: StoppedTopics[] } | null;
     damaged_replicas: DamagedReplica[]; repairs: { broker: number; repaired_bytes: number; last_scrub_ms: number | null }[];
   };
   "cluster history": { step_ms: number; times_ms: number[]; series: Record<string, (number | null)[]>; events: Happening[]; warnings: string[] };
   top: { topics?: Log[]; partitions?: Log[]; clients?: Client[]; groups?: Group[]; lag?: Lag[]; client_metrics?: Instance[]; warnings: string[] };
   "broker list": { brokers: Broker[] };
-  "broker describe": Broker & { directories: Directory[] | null; topics: { name: string; replicas: number; bytes: number }[] };
+  "broker describe": Broker & { directories: Directory[] | null; topics: { name: string; replicas: number; bytes: number }[]; assigned: Assigned[] };
   "broker config list": { settings: Setting[] };
   "reassign status": { moves: Move[]; directory_moves: DirectoryMove[]; throttle_bytes: number | null };
   "reassign plan": { moves: PlannedMove[]; bytes: number; estimated_seconds: number; warnings: string[]; problems: { topic: string; partition: number; message: string }[] };

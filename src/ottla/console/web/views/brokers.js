@@ -3,7 +3,7 @@
 import { commandLine, run, user } from "../api.js";
 import { badge, button, facts, fill, h, link, panel, row, sentence, stack, tabs } from "../dom.js";
 import { destroyer, dialog } from "../form.js";
-import { bytes, clip, count } from "../format.js";
+import { bytes, capitalized, clip, count } from "../format.js";
 import { table } from "../table.js";
 import { PARTITION, TOPIC, TRAFFIC, brokerLink, partitionKey } from "./columns.js";
 import { historyPanel } from "./history.js";
@@ -11,11 +11,13 @@ import { reassign } from "./reassign.js";
 import { brokerSettings } from "./settings.js";
 
 /** @import { Place } from "../dom.js" */
-/** @import { Broker, Directory, Log, Loss, Voter } from "../reports" */
+/** @import { Assigned, Broker, Directory, Log, Loss, StoppedTopics, Voter } from "../reports" */
 /** @typedef {{ topic: string, partition: number, way: string, copied_bytes: number, total_bytes: number }} Moving */
 
 /** What it means if a broker's assignments are limited. */
 const ASSIGNMENTS = new Map([["replicas", "drained"], ["none", "being decommissioned"]]);
+
+const REPAIR_CODES = new Set(["healing-pending", "healing-blocked", "move-blocked", "broker-lost"]);
 
 /** @param {{ state: string }} broker */
 const stateBadge = ({ state }) => badge(state === "fenced" ? "missing" : state, state === "live" ? "good" : state === "fenced" ? "bad" : "warn");
@@ -26,6 +28,9 @@ const stateBadge = ({ state }) => badge(state === "fenced" ? "missing" : state, 
  */
 const bar = (part, whole) => [h("progress", { value: part, max: Math.max(1, whole), class: "wide" }), ` ${Math.floor((100 * part) / Math.max(1, whole))} %`];
 
+/** Why a broker's disks may be unknown to this user, apart from the broker's own state. */
+const orNoPermission = () => (user.sees_cluster ? "" : " or you lack the Describe permission on the cluster");
+
 function disks() {
   return table((/** @type {Directory & { broker: number }} */ disk) => `${disk.broker} ${disk.path}`, [
     { title: "Broker", value: (disk) => disk.broker, show: (disk) => brokerLink(disk.broker), number: count },
@@ -33,7 +38,7 @@ function disks() {
     { title: "Logs", value: (disk) => (disk.error ? null : disk.log_bytes), number: bytes, wide: true },
     { title: "Free", value: (disk) => disk.free_bytes, number: bytes },
     { title: "Disk used", show: ({ free_bytes: free, total_bytes: total }) => free !== null && total !== null && bar(total - free, total), number: count },
-  ], { empty: "The directories are unknown, because the broker is down or you lack the Describe permission on the cluster." });
+  ], { empty: `The directories are unknown, because the broker is down or does not answer${orNoPermission()}.` });
 }
 
 /** @param {Place} place */
@@ -65,15 +70,25 @@ function moves(place) {
   }, list.node, throttle, unchecked);
 }
 
+/** @param {Loss} loss */
+const isFatal = (loss) => loss.stops_quorum || loss.stopped_partitions > 0;
+
+/** @param {StoppedTopics} topics */
+const firstOf = ({ names, count: all }) => names.slice(0, 3).join(", ") + (all > 3 ? ` and ${count(all - 3)} more` : "");
+
 /** @param {Place} place */
 function losses(place) {
-  const list = table((/** @type {Loss} */ loss) => `${loss.kind} ${loss.name}`, [
+  const list = table((/** @type {Loss & { topics?: StoppedTopics }} */ loss) => `${loss.kind} ${loss.name}`, [
     { title: "Without", value: (loss) => `${loss.kind} ${loss.name}` },
-    { title: "Quorum", value: (loss) => Number(loss.stops_quorum), show: (loss) => (loss.stops_quorum ? badge("stops", "bad") : badge("works", "good")) },
+    { title: "Result", value: (loss) => Number(isFatal(loss)), show: (loss) => (isFatal(loss) ? badge("outage", "bad") : badge("survives", "good")) },
+    { title: "Quorum", value: (loss) => Number(loss.stops_quorum), show: (loss) => (loss.stops_quorum ? badge("stops", "bad") : "works") },
     { title: "Stopped partitions", value: (loss) => loss.stopped_partitions, number: count },
-    { title: "For example", value: (loss) => loss.partitions.slice(0, 3).join(", "), wide: true },
+    { title: "Topics", value: ({ topics }) => (topics ? firstOf(topics) : ""), wide: true },
   ], { empty: "This is unknown, because the quorum does not describe its voters.", page: 12 });
-  const look = async () => list.set((await run("cluster status")).survival?.losses ?? []);
+  async function look() {
+    const { survival } = await run("cluster status");
+    list.set(survival?.losses.map((loss, at) => ({ ...loss, topics: survival.stopped_topics[at] })) ?? []);
+  }
   return panel(place, { title: "What a failure would stop", command: "ottla cluster status", pause: 15_000 }, look, list.node);
 }
 
@@ -91,7 +106,7 @@ export function brokers(place) {
   ], { empty: "" });
   const quorum = table((/** @type {Voter} */ one) => one.id, [
     { title: "Node", value: (one) => one.id, number: count },
-    { title: "Role", value: (one) => one.role },
+    { title: "Role", value: (one) => one.role, show: (one) => [one.role, one.silent && " ", one.silent && badge("does not answer", "bad")] },
     { title: "Runs as", value: (one) => one.process_roles?.join(", ") ?? null, wide: true },
     { title: "Address", value: (one) => one.address, wide: true },
     { title: "Entries behind", value: (one) => one.lag, number: count },
@@ -103,7 +118,7 @@ export function brokers(place) {
     const described = await Promise.all(live.map(({ id }) => run("broker describe", [String(id)])));
     directories.set(described.flatMap((one) => (one.directories ?? []).map((disk) => ({ ...disk, broker: one.id }))));
     const silent = described.filter((one) => one.state !== "fenced" && one.directories === null).map(({ id }) => id);
-    return silent.length > 0 ? [`The disks of broker ${silent.join(", ")} are unknown, because it does not answer or you lack the Describe permission on the cluster.`] : [];
+    return silent.length > 0 ? [`The disks of broker ${silent.join(", ")} are unknown, because it does not answer${orNoPermission()}.`] : [];
   }
   return stack(
     h("h1", {}, "Brokers"),
@@ -128,9 +143,27 @@ function partitions(place, id) {
   }, led.node);
 }
 
+/**
+ * What healing does about the broker's replicas. The panel appears only if there is something to say.
+ * @param {Place} place
+ * @param {string} id
+ */
+function repair(place, id) {
+  const lines = h("ul");
+  const node = h("div", { hidden: true });
+  async function look() {
+    const { problems } = await run("cluster status");
+    const own = problems.filter(({ code, affects }) => REPAIR_CODES.has(code) && affects.includes(`broker:${id}`));
+    fill(lines, own.map(({ message, cure }) => h("li", {}, sentence(capitalized(message)), h("div", { class: "dim" }, sentence(capitalized(cure))))));
+    node.hidden = own.length === 0;
+  }
+  fill(node, panel(place, { title: "Repair", actions: [link("Reassignments", "brokers")], command: "ottla cluster health", pause: 5000 }, look, lines));
+  return node;
+}
+
 /** @param {string} id */
 function drain(id) {
-  const effect = h("p", {}, "Other brokers take over the leadership of its partitions until you recommission it. It keeps its replicas.");
+  const effect = h("p", {}, "Other brokers take over the leadership of its partitions until you recommission it. It keeps its replicas, and healing does not replace them, however long it is down.");
   dialog({ title: `Drain broker ${id}?`, action: "Drain" }, [effect], async () => {
     const { remarks } = await run("broker drain", [id]);
     fill(effect, `The broker is drained, but still leads some partitions. ${clip(remarks.join("; "), 2000)}`);
@@ -152,6 +185,12 @@ export function broker(place, id) {
   const [figures, directories] = [facts(), disks()];
   const part = place.path[2] === "settings" ? "settings" : "partitions";
   const actions = row();
+  const replicas = table((/** @type {Assigned} */ one) => one.topic, [
+    TOPIC,
+    { title: "Replicas", value: (one) => one.replicas, number: count },
+    { title: "In sync", value: (one) => one.in_sync, show: (one) => h("span", { class: one.in_sync < one.replicas ? "warn" : "" }, count(one.in_sync)), number: count },
+    { title: "Leaders", value: (one) => one.leaders, number: count },
+  ], { empty: "This broker has no replica that you may see.", page: 8 });
   return stack(
     row(h("h1", {}, `Broker ${id}`), actions),
     panel(place, { command: commandLine("broker describe", [id]), pause: 10_000 }, async () => {
@@ -161,7 +200,9 @@ export function broker(place, id) {
       fill(actions, limit && badge(limit, "warn"), user.may_change && action);
       figures.set({ State: stateBadge(one), Address: `${one.host}:${one.port}`, Rack: one.rack ?? "\u2013", Release: one.release ?? "\u2013", Leaders: count(one.leaders), Replicas: count(one.replicas) });
       directories.set((one.directories ?? []).map((disk) => ({ ...disk, broker: one.id })));
-    }, figures.node, directories.node),
+      replicas.set(one.assigned);
+    }, figures.node, directories.node, replicas.node),
+    user.sees_cluster && repair(place, id),
     user.sees_settings && tabs(["brokers", id], ["Partitions", "Settings"], part),
     part === "partitions" && historyPanel(place, "broker", id),
     (part === "settings" ? brokerSettings : partitions)(place, id),

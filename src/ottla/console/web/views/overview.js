@@ -62,14 +62,14 @@ function troubles(status) {
   const errors = status.problems.filter(isTrouble);
   /** @type {Set<Problem | undefined>} */
   const linked = new Set();
-  /** A line with a link stands for the error of that code. */
-  const item = (/** @type {string} */ code, /** @type {(Node | string)[]} */ ...line) => {
-    const error = errors.find((one) => one.code === code);
+  /** A line with a link stands for that error. */
+  const item = (/** @type {Problem | undefined} */ error, /** @type {(Node | string)[]} */ ...line) => {
     linked.add(error);
     return h("li", {}, line, error && details([error]));
   };
-  const gone = status.brokers.filter(({ fenced }) => fenced).map(({ id, host, port }) => item("broker-down", link(`Broker ${id}`, "brokers", id), ` is missing (${host}:${port})`));
-  const counted = PROBLEMS.filter(({ figure }) => status[figure] > 0).map(({ name, code, figure, title }) => item(code, link(`${title}: ${count(status[figure])}`, "overview", name)));
+  const down = (/** @type {number} */ id) => errors.find(({ code, affects }) => code === "broker-down" && affects.includes(`broker:${id}`));
+  const gone = status.brokers.filter(({ fenced }) => fenced).map(({ id, host, port }) => item(down(id), link(`Broker ${id}`, "brokers", id), ` is missing (${host}:${port})`));
+  const counted = PROBLEMS.filter(({ figure }) => status[figure] > 0).map(({ name, code, figure, title }) => item(errors.find((one) => one.code === code), link(`${title}: ${count(status[figure])}`, "overview", name)));
   return [...gone, ...counted, ...described(errors.filter((one) => !linked.has(one)))];
 }
 
