@@ -101,7 +101,7 @@ impl Controller {
         if self.balance_at <= now {
             self.balance_at = now.saturating_add(interval);
             self.waiting
-                .push_back(Asked::by_nobody(Command::Balance(None)));
+                .push_back(Asked::by_nobody(Command::BalanceLeaders));
         }
     }
 

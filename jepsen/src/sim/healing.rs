@@ -2,16 +2,18 @@
 //!
 //! Every move that no client has asked for is checked against invariant H1. In the end, all
 //! partitions must be whole without the dead nodes. An operator decommissions those only where
-//! healing has a reason to wait.
+//! healing has a reason to wait. Half of the histories also balance automatically, and must come to
+//! rest.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ottla::controller::Command;
 use ottla::controller::command::{
     AlterConfigs, AlterResource, ConfigChange, ConfigOp, LogSizes, NamedResource,
 };
-use ottla::controller::survey::Disks;
+use ottla::controller::decide::{Draw, decide};
+use ottla::controller::survey::{Clocks, Disks};
+use ottla::controller::{Command, Sessions};
 use ottla::metadata::record::Entry;
 use ottla::metadata::{BrokerId, MetadataDelta, MetadataImage, PartitionImage};
 use ottla::replica::ReplicaKey;
@@ -37,6 +39,7 @@ pub(super) const KINDS: &[&str] = &[
     "dead replica replaced",
     "replica of a returning node replaced",
     "dead target replaced",
+    "replica moved for balance",
     "whole again without an operator",
     "dead node decommissioned",
 ];
@@ -82,6 +85,7 @@ impl Simulated for HealingPlan {
             }
         }
         plan.events.sort_by_key(|planned| planned.at);
+        plan.shape.balances = rng.chance(50);
         Self(plan)
     }
 
@@ -226,12 +230,16 @@ impl World<'_> {
         };
         let mut taken = from.difference(&to).filter_map(registration);
         let is_decommission = image.leaving().any(|id| old.has_replica(id));
+        let is_whole = old.isr.len() == old.replicas.len() && !old.is_reassigning();
+        let is_balancing = self.plan.shape.balances && is_whole && !is_decommission;
         let faults = [
             (to.len() != from.len(), "changes the factor"),
             (
-                taken.any(|it| {
-                    !it.is_fenced && old.directory_of(it.id).is_some_and(|dir| it.is_online(dir))
-                }),
+                !is_balancing
+                    && taken.any(|it| {
+                        !it.is_fenced
+                            && old.directory_of(it.id).is_some_and(|dir| it.is_online(dir))
+                    }),
                 "moves a healthy replica",
             ),
             (
@@ -252,7 +260,9 @@ impl World<'_> {
             return Err(Violation::new("H1", text));
         }
         for id in from.difference(&to).filter(|_| !is_decommission) {
-            self.counts.add(if !old.is_settled(*id) {
+            self.counts.add(if is_balancing {
+                "replica moved for balance"
+            } else if !old.is_settled(*id) {
                 "dead target replaced"
             } else if self.dead.contains(&position(*id)) {
                 "dead replica replaced"
@@ -261,6 +271,26 @@ impl World<'_> {
             });
         }
         Ok(())
+    }
+
+    /// Checks that the controller would start no further move.
+    pub(super) fn check_at_rest(&self) -> Result<(), Violation> {
+        let image = self.quorum.image();
+        let mut survey = Clocks::default().survey(self.mono(), &self.settings, &image);
+        survey.disks = Some(Arc::new(Disks::of_sizes(&image, LogSizes::default())));
+        let command = Command::MoveReplicas(Arc::new(survey));
+        let decided = decide(
+            &self.settings,
+            &image,
+            &command,
+            &mut Draw::new(0),
+            &Sessions::default(),
+        );
+        if decided.records.is_empty() {
+            return Ok(());
+        }
+        let text = format!("the moves do not come to rest: {:?}", decided.records);
+        Err(Violation::new("liveness", text))
     }
 
     /// The operator removes the dead nodes that healing has left with replicas. Healing must have

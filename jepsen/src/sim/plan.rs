@@ -66,6 +66,8 @@ pub(super) struct Shape {
     pub(super) misconfigured: Option<usize>,
     /// Nodes die for good, and the controller replaces their replicas.
     pub(super) heals: bool,
+    /// The value of `balance.enable`.
+    pub(super) balances: bool,
     /// The number of racks, which the nodes fill in turn.
     pub(super) racks: usize,
 }
@@ -289,6 +291,7 @@ impl Shape {
             policy: Policy::Plain,
             misconfigured: None,
             heals: false,
+            balances: false,
             racks: 0,
         }
     }

@@ -147,6 +147,7 @@ impl<'p> World<'p> {
                 flag("replica.lag.time.max.ms", "150"),
                 flag("log.flush.dirty.ms", "400"),
                 flag("balance.repair.after.ms", "1000"),
+                flag("balance.enable", &plan.shape.balances.to_string()),
                 flag(
                     "max.incremental.fetch.session.cache.slots",
                     plan.shape.session_slots,
@@ -311,6 +312,9 @@ impl<'p> World<'p> {
             min_insync: minimum(&self.plan.shape),
         };
         self.oracle.check_end(&scene)?;
+        if self.plan.shape.heals {
+            self.check_at_rest()?;
+        }
         match self.injured().next() {
             None => Ok(()),
             Some(node) => {
