@@ -122,6 +122,19 @@ pub(crate) fn find_local_follower(
     replica.filter(|_| follows && image.replicas.contains(&broker.id))
 }
 
+/// Like [`find_local_follower`], for a consumer. A follower that is out of sync may be empty. It
+/// would call a valid offset out of range, and the consumer would reset its position. A damaged
+/// follower keeps the end of its log.
+pub(crate) fn find_readable_follower(
+    broker: &Broker,
+    topic: &TopicImage,
+    partition: i32,
+) -> Option<Arc<Replica>> {
+    let (_, image) = find_partition(topic, partition).ok()?;
+    let has_records = image.isr.contains(&broker.id) || image.is_damaged(broker.id);
+    find_local_follower(broker, topic, partition).filter(|_| has_records)
+}
+
 /// Selects an in-sync follower in the consumer's `rack` as the preferred read replica (KIP-392).
 /// Selects none if the partition has no leader, or if the leader itself is in that rack and the
 /// consumer can reach it.

@@ -109,7 +109,7 @@ impl AdmittedFetch {
             let followed = here
                 .filter(|_| matches!(leader, Err(PartitionLookupError::Elsewhere)))
                 .and_then(|topic| {
-                    partitions::find_local_follower(&cx.broker, topic, key.partition)
+                    partitions::find_readable_follower(&cx.broker, topic, key.partition)
                 });
             let is_followed = followed.is_some();
             let leader = followed.map_or(leader, Ok);
