@@ -31,7 +31,8 @@ pub fn wait(fixed: &StaticConfig, image: &MetadataImage) -> Option<Duration> {
     value.parse().ok().map(Duration::from_millis)
 }
 
-/// The lowest rate at which an active broker fetches the backlog of repairs, in bytes per second.
+/// The lowest rate at which an active broker copies the backlog of repairs, in bytes per second. With
+/// automatic balancing, the leaders' throttle covers the repairs too.
 pub fn lowest_rate(fixed: &StaticConfig, image: &MetadataImage) -> u64 {
     let active = image.brokers().iter().filter(|it| it.is_active());
     let rates = active.map(|broker| {
@@ -40,8 +41,16 @@ pub fn lowest_rate(fixed: &StaticConfig, image: &MetadataImage) -> u64 {
             cluster: image.cluster_overrides(),
             ..Layers::of_static(fixed)
         };
-        let key = broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE;
-        crate::live::rate(&Typed(layers), key).unwrap_or(RATE_DEFAULT)
+        let rate = |key| crate::live::rate(&Typed(layers), key);
+        let fetched =
+            rate(broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE).unwrap_or(RATE_DEFAULT);
+        let covers_all = layers
+            .broker_value(broker_keys::BALANCE_ENABLE)
+            .0
+            .as_deref()
+            == Some("true");
+        let sent = rate(broker_keys::LEADER_REPLICATION_THROTTLED_RATE).filter(|_| covers_all);
+        sent.map_or(fetched, |sent| sent.min(fetched))
     });
     rates.min().unwrap_or(RATE_DEFAULT)
 }

@@ -63,7 +63,7 @@ fn describe_rate(rate: u64) -> String {
         return usual;
     }
     format!(
-        "{usual}, or {} for partitions that refuse writes and that no throttle lists",
+        "{usual}, or {} for partitions that refuse writes and that no throttle covers",
         amount(RATE_DEFAULT)
     )
 }

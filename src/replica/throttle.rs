@@ -10,8 +10,8 @@
 //!   lags leaves its partition short of a copy.
 //! - The throttle never shortens a response. It delays later responses instead, so the average rate
 //!   holds for responses of any size.
-//! - The follower also paces the copies of healing that no throttle covers. They share its rate if
-//!   one is set, and otherwise have a default rate of their own.
+//! - The follower also paces the copies of healing that no throttle covers. They get its rate once
+//!   more if one is set, and otherwise a default rate.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -60,6 +60,7 @@ pub struct Throttle {
     bucket: Mutex<TokenBucket>,
     paces_healing: AtomicBool,
     healing_bucket: Mutex<TokenBucket>,
+    urgent_bucket: Mutex<TokenBucket>,
 }
 
 impl Default for Throttle {
@@ -72,6 +73,7 @@ impl Default for Throttle {
             bucket: bucket(BURST_WINDOW),
             paces_healing: AtomicBool::new(false),
             healing_bucket: bucket(HEALING_BURST_WINDOW),
+            urgent_bucket: bucket(HEALING_BURST_WINDOW),
         }
     }
 }
@@ -139,23 +141,19 @@ impl Throttle {
 
     /// Charges bytes to the rate of healing, and returns how long their partition must pause.
     pub fn healed(&self, now: MonoMillis, bytes: u64) -> Duration {
-        self.healed_at(self.rate(), now, bytes)
+        let rate = self.rate().unwrap_or(healing::RATE_DEFAULT);
+        self.healing_bucket.lock().take_bytes(now, rate, bytes)
     }
 
     /// Like [`Self::healed`], for a partition that refuses writes until it is repaired. A set rate
     /// can only make that faster.
     pub fn healed_urgently(&self, now: MonoMillis, bytes: u64) -> Duration {
-        let rate = self.rate().filter(|it| *it >= healing::RATE_DEFAULT);
-        self.healed_at(rate, now, bytes)
-    }
-
-    fn healed_at(&self, set_rate: Option<u64>, now: MonoMillis, bytes: u64) -> Duration {
-        match set_rate {
-            Some(rate) => self.bucket.lock().take_bytes(now, rate, bytes),
-            None => self
-                .healing_bucket
+        if self.rate().is_some_and(|it| it < healing::RATE_DEFAULT) {
+            self.urgent_bucket
                 .lock()
-                .take_bytes(now, healing::RATE_DEFAULT, bytes),
+                .take_bytes(now, healing::RATE_DEFAULT, bytes)
+        } else {
+            self.healed(now, bytes)
         }
     }
 

@@ -211,6 +211,10 @@ impl Status {
         self.moves.is_empty() && !self.has_directory_moves()
     }
 
+    pub(super) fn has_repairs(&self) -> bool {
+        self.healing_bytes_per_second.is_some() && self.moves.iter().any(|it| it.is_repair)
+    }
+
     pub(super) fn has_directory_moves(&self) -> bool {
         !self.directory_moves.is_empty()
     }
@@ -263,11 +267,12 @@ impl Status {
 
     /// Says what the throttle does not show about the speed of the repairs, if any run.
     fn rate_of_repairs(&self) -> Option<String> {
-        let has_repairs = self.moves.iter().any(|it| it.is_repair);
-        let rate = self.healing_bytes_per_second.filter(|_| has_repairs)?;
+        let rate = self
+            .healing_bytes_per_second
+            .filter(|_| self.has_repairs())?;
         if rate < RATE_DEFAULT {
             Some(format!(
-                "repairs of partitions that refuse writes copy {} a second, unless a throttle lists them",
+                "repairs of partitions that refuse writes copy {} a second, unless a throttle covers them",
                 bytes(RATE_DEFAULT)
             ))
         } else {

@@ -57,9 +57,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         return Ok(());
     };
     let ongoing = moves::ongoing(&mut client).await?;
-    let has_directories = Status::query(&mut client, None)
-        .await?
-        .has_directory_moves();
+    let status = Status::query(&mut client, None).await?;
+    let has_directories = status.has_directory_moves();
     if ongoing.is_empty() && !has_directories {
         bail!("no reassignment is running, so there is nothing to throttle");
     }
@@ -75,6 +74,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
         "each broker copies {} a second at most",
         value::bytes(rate)
     ));
+    if status.has_repairs() {
+        say(&format!(
+            "the rate lasts until the repairs end; later repairs of partitions that refuse writes get at least {} a second",
+            value::bytes(healing::RATE_DEFAULT)
+        ));
+    }
     Ok(())
 }
 
@@ -171,33 +176,39 @@ pub(crate) async fn ends_by_itself(client: &mut Client) -> Result<bool> {
 
 /// The lowest rate limit of any broker, if there is one.
 pub(super) async fn rate(client: &mut Client) -> Result<Option<u64>> {
-    lowest_limit(client, &RATES).await
-}
-
-/// The lowest rate at which a broker copies the backlog of repairs, or `None` if healing is off.
-pub(super) async fn healing_rate(client: &mut Client) -> Result<Option<u64>> {
-    let waits = values_of_brokers(client, &[healing::KEY]).await?;
-    if waits.iter().any(|wait| wait == healing::OFF) || !supports(client, Feature::Healing).await? {
-        return Ok(None);
-    }
-    let [_, follower, _] = RATES;
-    let limit = lowest_limit(client, &[follower]).await?;
-    Ok(Some(limit.unwrap_or(healing::RATE_DEFAULT)))
-}
-
-async fn lowest_limit(client: &mut Client, keys: &[&str]) -> Result<Option<u64>> {
-    let values = values_of_brokers(client, keys).await?;
-    let rates = values.iter().filter_map(|value| value.parse().ok());
-    // The maximum value means no limit.
-    Ok(rates.filter(|rate| *rate < i64::MAX as u64).min())
-}
-
-/// The values that any broker has for these settings, apart from the defaults.
-async fn values_of_brokers(client: &mut Client, keys: &[&str]) -> Result<Vec<String>> {
     let brokers = client.cluster().await?.brokers;
     let brokers: Vec<_> = brokers.iter().map(|one| one.id.to_string()).collect();
-    let found = configs::described(client, Kind::Broker, &brokers, keys).await?;
-    Ok(found.into_iter().map(|(_, value)| value).collect())
+    Ok(limits(client, &brokers, &RATES).await?.into_iter().min())
+}
+
+/// The lowest rate at which a live broker copies the backlog of repairs, or `None` if healing is off.
+pub(super) async fn healing_rate(client: &mut Client) -> Result<Option<u64>> {
+    let brokers = client.cluster().await?.brokers;
+    let live = brokers.iter().filter(|it| !it.is_fenced);
+    let live: Vec<_> = live.map(|one| one.id.to_string()).collect();
+    let waits = configs::described(client, Kind::Broker, &live, &[healing::KEY]).await?;
+    if waits.iter().any(|(_, wait)| wait == healing::OFF)
+        || !supports(client, Feature::Healing).await?
+    {
+        return Ok(None);
+    }
+    let [leader, follower, _] = RATES;
+    let mut rates = limits(client, &live, &[follower]).await?;
+    rates.resize(live.len(), healing::RATE_DEFAULT);
+    // With automatic balancing, the leaders' throttle covers the repairs too.
+    let balancing = configs::described(client, Kind::Broker, &live, &["balance.enable"]).await?;
+    if balancing.iter().any(|(_, is_on)| is_on == "true") {
+        rates.extend(limits(client, &live, &[leader]).await?);
+    }
+    Ok(rates.into_iter().min())
+}
+
+/// The limits that these brokers have in these settings.
+async fn limits(client: &mut Client, brokers: &[String], keys: &[&str]) -> Result<Vec<u64>> {
+    let found = configs::described(client, Kind::Broker, brokers, keys).await?;
+    let rates = found.iter().filter_map(|(_, value)| value.parse().ok());
+    // The maximum value means no limit.
+    Ok(rates.filter(|rate| *rate < i64::MAX as u64).collect())
 }
 
 /// Whether a broker, which may have left the cluster, has a rate.

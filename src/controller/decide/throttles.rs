@@ -11,6 +11,7 @@
 //!   moves is therefore removed at the broker's request, or when the broker leaves the cluster.
 
 use std::cell::LazyCell;
+use std::time::Duration;
 
 use ottla_config::move_throttle::{DIRECTORY_RATE, FOLLOWERS, LEADERS, MARKER, RATES};
 use ottla_metadata::feature::Feature;
@@ -79,7 +80,11 @@ pub(super) fn requested_removal_records(
     resource: &ConfigResource,
 ) -> Vec<Record> {
     if *resource == ConfigResource::Cluster {
-        unneeded_throttle_removals(settings, image, &Survey::default())
+        // Without a survey, any repair may be next in line. The controller's timer knows better.
+        let survey = Survey::default();
+        removals_unless(image, || {
+            Situation::new(&settings.fixed, image, &survey).has_repairs_within(Duration::MAX)
+        })
     } else if image.move_throttle(resource, DIRECTORY_RATE).is_some() {
         records_to_revert_throttle(image, resource, DIRECTORY_RATE)
     } else {
@@ -94,13 +99,17 @@ pub(super) fn unneeded_throttle_removals(
     image: &MetadataImage,
     survey: &Survey,
 ) -> Vec<Record> {
+    removals_unless(image, || {
+        Situation::new(&settings.fixed, image, survey).has_repairs_within(Duration::ZERO)
+    })
+}
+
+fn removals_unless(image: &MetadataImage, is_repairing: impl FnOnce() -> bool) -> Vec<Record> {
     let is_any_moving = image.configs().iter().any(|(resource, values)| {
         let is_throttled = values.contains_key(LEADERS) || values.contains_key(FOLLOWERS);
         is_throttled && matches!(resource, ConfigResource::Topic(id) if has_current_or_upcoming_move(image, *id))
     });
-    let are_rates_needed = LazyCell::new(|| {
-        is_any_moving || Situation::new(&settings.fixed, image, survey).is_repairing()
-    });
+    let are_rates_needed = LazyCell::new(|| is_any_moving || is_repairing());
     let mut records = Vec::new();
     for (resource, key) in image.move_throttles() {
         let is_needed = match resource {

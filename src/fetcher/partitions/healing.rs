@@ -74,14 +74,9 @@ impl Partitions {
         if pause.is_zero() {
             return;
         }
-        // Throttled copies share a set rate, and fetch only while nothing is owed. They would never
-        // get a turn if each of these copies waited only for its own bytes.
-        if pause > PAUSE_MAX || limit.throttle.is_set() {
+        if pause > PAUSE_MAX {
             self.indebted.insert(key);
         }
-        self.pause_until(
-            key,
-            now.saturating_add(pause.clamp(Duration::from_millis(1), PAUSE_MAX)),
-        );
+        self.pause_until(key, now.saturating_add(pause.min(PAUSE_MAX)));
     }
 }

@@ -79,17 +79,13 @@ impl<'a> Situation<'a> {
         self.moves_of(self.replace(&due, repairs))
     }
 
-    /// Whether a repair is copying, or is due and waits only for its turn.
-    pub(crate) fn is_repairing(&self) -> bool {
+    /// Whether a repair is copying, or is not blocked and due within `time`.
+    pub(crate) fn has_repairs_within(&self, time: Duration) -> bool {
         let mut partitions = self.rows.iter().map(|row| row.partition);
-        let is_next = || {
-            self.forecast()
-                .iter()
-                .any(|it| it.outlook == Ok(Duration::ZERO))
-        };
+        let is_due = |it: &Absent| it.outlook.is_ok_and(|left| left <= time);
         self.heals
             && (partitions.any(|it| self.image.is_being_healed(it) && self.is_copying(it))
-                || (self.survey.overdue().next().is_some() && is_next()))
+                || self.forecast().iter().any(is_due))
     }
 
     /// What will become of each unavailable replica if nothing changes.

@@ -1,7 +1,7 @@
 //! Invariant H1: when the controller replaces a replica, and when it must not.
 
 use ottla_config::healing::{KEY, OFF};
-use ottla_config::move_throttle::{BEGIN, MARKER};
+use ottla_config::move_throttle::{BEGIN, END, MARKER};
 use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST};
 use ottla_metadata::image::{Condition, Vacancy};
 use ottla_metadata::node::Seat;
@@ -389,6 +389,8 @@ fn a_throttle_lasts_while_a_repair_copies_or_is_next_in_line() {
     zoned.assert_warns("a broker copies 976 KiB a second, or 32 MiB for");
     zoned.catch_up();
     assert!(is_kept(&mut zoned), "the others are next in line");
+    zoned.set("", MARKER, END).unwrap();
+    assert!(zoned.world.image.move_throttles().next().is_some());
     zoned.room.insert(6, Some(200));
     assert!(!is_kept(&mut zoned), "the others are blocked");
 }
