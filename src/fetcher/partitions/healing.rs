@@ -45,7 +45,7 @@ impl Partitions {
         {
             return;
         }
-        let mut backlog = known.unwrap_or(Backlog::new(data.high_watermark));
+        let mut backlog = known.unwrap_or_else(|| Backlog::new(data.high_watermark));
         let count = offsets.end.get().abs_diff(offsets.start.get());
         let bytes = backlog.share_of(data.high_watermark, count, records_of(data).len() as u64);
         followed.has_fetched_backlog = offsets.end.get() >= data.high_watermark;

@@ -112,7 +112,7 @@ fn the_syncs_of_many_new_copies_do_not_delay_another_flush() {
     for copy in &replicas {
         answer(copy, Offset::from(1_u32), 2);
     }
-    let (sender, synced_before) = mpsc::channel();
+    let (sender, synced_before) = mpsc::sync_channel(1);
     let disk = world.disk.clone();
     world.disk.during_next_sync(move || {
         answer(&durable, Offset::from(1_u32), 2);
@@ -128,7 +128,7 @@ fn count_copies_once_flushed(
     disk: &SimDisk,
     durable: Arc<Replica>,
     copies: Vec<Arc<Replica>>,
-    sender: mpsc::Sender<usize>,
+    sender: mpsc::SyncSender<usize>,
 ) {
     let is_flushed =
         |replica: &Replica| matches!(&**replica.view(), View::Followed(it) if it.is_fetchable);

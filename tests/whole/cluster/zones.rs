@@ -135,6 +135,10 @@ fn a_dead_brokers_replica_is_replaced_once_its_rack_has_a_destination() {
 /// Regression: partitions that fit into one fetch were copied at any speed, and a lower rate was
 /// ignored. The topic showed four replicas meanwhile.
 #[test]
+#[expect(
+    clippy::disallowed_methods,
+    reason = "only time shows that the copy stays paused"
+)]
 fn a_repair_keeps_to_a_low_rate_until_the_operator_raises_it() {
     let mut lab = founders_in(["a", "b", "c"]);
     lab.run("topic create empty -p 1 -r 3", "");

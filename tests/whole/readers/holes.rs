@@ -81,7 +81,7 @@ fn a_follower_sends_a_consumer_at_its_hole_to_the_leader() {
     );
 }
 
-/// Regression: the offset was out of range there, so KafkaJS reset its group's position.
+/// Regression: the offset was out of range there, so a consumer reset its group's position.
 #[test]
 fn a_follower_with_a_new_disk_sends_a_consumer_to_the_leader() {
     let mut lab = Lab::start_three();
