@@ -372,7 +372,10 @@ impl<'a> PartitionUpdate<'a> {
     ) -> Option<PartitionRecords> {
         match self.appointed {
             Some(leader) if self.isr.contains(&leader) => self.leader = Some(leader),
-            Some(leader) => self.set_unclean_leader(leader),
+            Some(leader) => {
+                self.set_unclean_leader(leader);
+                self.complete_decommission_if_ready();
+            }
             None => self.elect_or_request_handover(topic, index),
         }
         let old = self.old;
@@ -573,6 +576,16 @@ impl<'a> PartitionUpdate<'a> {
         let topics = self.eligibility.image.topics();
         self.leader.is_some_and(stays)
             && topics.by_id(topic).is_some_and(|it| is_internal(it.name()))
+    }
+
+    /// After an unclean election of a move's last target, no change of the ISR may follow that would
+    /// complete the move. Only a decommission is completed here, because any other old replica may
+    /// return, and must then keep its records aside.
+    fn complete_decommission_if_ready(&mut self) {
+        let is_leaving = |id: &BrokerId| self.eligibility.image.leaving().any(|it| it == *id);
+        if !self.removing.is_empty() && self.removing.iter().all(is_leaving) {
+            self.complete_reassignment_if_ready();
+        }
     }
 
     /// Completes a reassignment once its new replicas are in sync, unless the others would leave

@@ -406,3 +406,20 @@ fn a_repair_does_not_put_a_partition_of_two_replicas_below_its_minimum() {
     assert!(!MinInsyncReplicas::Derived.is_missed_by(partition));
     assert!(MinInsyncReplicas::Given(2).is_missed_by(partition));
 }
+
+/// Regression: the move waited for a change of the ISR that never came.
+#[test]
+fn electing_the_only_target_completes_the_decommission_of_a_dead_broker() {
+    let mut zoned = Zoned::new("--").with("1");
+    zoned.stop(1);
+    zoned.decommission(1).unwrap();
+    zoned.wait(0);
+    assert_eq!(zoned.world.partition("t", 0).replicas, broker_ids(&[2, 1]));
+    zoned.world.run(Command::ElectReplica(ElectReplica {
+        topic: "t".to_owned(),
+        partition: 0,
+        replica: 2,
+        leader_epoch: None,
+    }));
+    assert_eq!(zoned.world.partition("t", 0).replicas, [broker(2)]);
+}
