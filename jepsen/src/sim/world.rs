@@ -302,7 +302,11 @@ impl<'p> World<'p> {
             }
             // Wait long enough for the last high watermarks to reach all replicas.
             if self.now > *whole_since.get_or_insert(self.now) + 400 {
-                break;
+                // The surveyor runs at random times, so it may not have started the next moves yet.
+                if !self.plan.shape.heals || self.check_at_rest().is_ok() {
+                    break;
+                }
+                whole_since = None;
             }
         }
         let truth = self.quorum.image();
