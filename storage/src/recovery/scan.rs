@@ -36,7 +36,7 @@ struct ScannedSegment {
     /// Whether intact batches may follow the damage, which begins at byte position `size`. If so,
     /// the bytes from there on are copied to an `.aside` file before the segment is truncated.
     has_batches_after_damage: bool,
-    /// Whether the segment has batches above the recovery point that could not be written again.
+    /// Whether the segment has unsynced batches that could not be written again.
     may_be_only_cached: bool,
 }
 
@@ -239,8 +239,8 @@ fn scan_segment(
 impl ScannedSegment {
     /// Reads the segment's batches, and stops at the first batch that is invalid or belongs to the
     /// next segment. `ScanError::Corrupt` means that the segment must be rebuilt from its intact
-    /// batches (salvaged). `on_unsynced` gets the position and the bytes of each valid batch above
-    /// the recovery point.
+    /// batches (salvaged). `on_unsynced` gets the position and the bytes of each valid batch that
+    /// is not known to be synced.
     fn scan_batches(
         &mut self,
         next: Option<Offset>,
@@ -252,6 +252,9 @@ impl ScannedSegment {
         let unreadable = |source| OpenError::from(ReadError::Segment { base, source });
         let file = Arc::clone(&self.file);
         let mut reader = BatchReader::new(&*file, self.file_size, 1 << 20);
+        // A deletion raises the recovery point to the log start without a sync. The deleted batches
+        // must be on the disk too, because a later scan reads the segment from its beginning.
+        let is_all_unsynced = state.recovery_point <= state.log_start;
         loop {
             let batch = match reader.next() {
                 Ok(Some(batch)) if next.is_none_or(|next| batch.header().base_offset() < next) => {
@@ -290,7 +293,7 @@ impl ScannedSegment {
             }
             match self.end.check(&batch) {
                 Ok(()) => {
-                    if header.next_offset() > state.recovery_point {
+                    if is_all_unsynced || header.next_offset() > state.recovery_point {
                         on_unsynced(self.size, batch.bytes())?;
                     }
                     self.add_batch(header);

@@ -56,6 +56,32 @@ fn records_whose_sync_failed_are_on_the_disk_after_recovery() {
     }
 }
 
+/// Regression: only the batches above the log start were written again. The next reboot left a gap
+/// at the beginning of their segment, and recovery dropped everything after it.
+#[test]
+fn records_behind_deleted_ones_whose_sync_failed_are_on_the_disk_after_recovery() {
+    let disk = SimDisk::new();
+    let (bench, mut log) = restart(&disk);
+    append_many(&mut log, 6);
+    assert!(log.advance_log_start(offset(4)));
+    let expected = contents(&log);
+    assert_eq!(expected.len(), 2);
+    let segment = format!("{DATA_DIR}/{TOPIC}-0/{:020}.log", 0);
+    let file = Fs::open(&disk.mount(), Path::new(&segment), OpenMode::Existing).unwrap();
+    disk.fail_next_syncs(1);
+    assert!(file.sync().is_err());
+    disk.kill();
+    drop((log, bench));
+
+    let (_bench, log) = restart(&disk);
+    assert_eq!(log.flushed_end(), offset(6));
+    disk.crash(1);
+    let (_bench, log) = restart(&disk);
+    assert_eq!(log.flushed_end(), offset(6));
+    assert!(log.view().holes().next().is_none());
+    assert_eq!(contents(&log), expected);
+}
+
 /// Regression: the lost records left a gap in the journal, so the start after the next reboot took
 /// the journal for damaged.
 #[test]
