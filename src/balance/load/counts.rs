@@ -111,7 +111,8 @@ impl Loads<'_> {
         }
     }
 
-    /// `None` if the move would take `to` above its limit for the topic, unless `from` is above it by more.
+    /// `None` if the move would take `to` above its limit for the topic. Such a move is allowed only
+    /// if `from` is above its own limit, and has more replicas of the topic than `to`.
     fn gain(&self, shares: &Shares, topic: usize, from: BrokerId, to: BrokerId) -> Option<Gain> {
         let topic = self.topics().all.get(topic)?;
         let (given, taken) = (topic.count(from), topic.count(to));

@@ -30,8 +30,8 @@ impl Shares {
 type Weights = Vec<(BrokerId, u64)>;
 
 impl Loads<'_> {
-    /// If a broker can take no more replicas, and has fewer than another in its rack, its shares are
-    /// as much smaller.
+    /// The brokers of a rack have equal shares. The exception is a broker that can take no more
+    /// replicas: its share is in proportion to the replicas that it has.
     pub(super) fn shares(&self) -> Shares {
         let bytes: u64 = self.partitions.iter().map(|it| it.bytes).sum();
         let average = bytes / self.partitions.len().max(1) as u64;
