@@ -17,12 +17,13 @@ from lab.node import Node
 from lab.proof import PATIENCE, check, wait_for
 from lab.released_data import AFTER_KILL, EVERY_NODE, NOT_IN_BACKUP, WITH_LOGIN, Step
 
-#: The highest feature levels of the releases that added users and transactions, the object store and queues, schemas, and the
-#: write-ahead log.
+#: The highest feature levels of the releases that added users and transactions, the object store and queues, schemas, the
+#: write-ahead log, and groups in ACLs.
 SECURITY = 6
 STORE = 12
 SCHEMAS = 18
 WRITE_AHEAD = 24
+GROUPS = 28
 
 HOUR = 3_600_000
 CENTURY = 100 * 365 * 24 * HOUR
@@ -177,6 +178,13 @@ def access(node: Node) -> list[Question]:
             ask(f"consume codecs -p 0 --from-beginning {SHORT} {login} SCRAM-SHA-512", section=WITH_LOGIN)]
 
 
+def group_access(node: Node) -> list[Question]:
+    """The question in `access` lists this ACL too."""
+    ottla(node, "broker config set acl.groups.claim=groups")
+    ottla(node, "acl add --deny Group:/interns --operation write --topic ledger")
+    return [ask("broker config get acl.groups.claim --json", "settings key value")]
+
+
 def transactions(node: Node) -> list[Question]:
     """Committed and aborted transactions, with offsets. The last one is aborted, so its offset must not count."""
     create(node, "ledger")
@@ -288,7 +296,7 @@ def topics_for_the_power_failure(node: Node) -> list[Question]:
 BEFORE_THE_STOP: list[tuple[int, Callable[[Node], list[Question]]]] = [
     (1, identity), (1, codecs), (1, segments), (1, compaction), (1, topics), (1, committed_offsets), (1, topics_for_the_kill),
     (SECURITY, access), (SECURITY, transactions), (STORE, broker_setting), (STORE, queue), (STORE, tiered_topic),
-    (WRITE_AHEAD, http_setting), (WRITE_AHEAD, topics_for_the_power_failure),
+    (WRITE_AHEAD, http_setting), (WRITE_AHEAD, topics_for_the_power_failure), (GROUPS, group_access),
     (SCHEMAS, dead_letters), (SCHEMAS, schemas), (STORE, kept_topic), (STORE, backup), (SCHEMAS, pin),
 ]
 
