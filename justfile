@@ -39,10 +39,6 @@ nightly *which="all": deny
 simulate area="replication" seeds="1000":
     SEEDS={{seeds}} tests/prove {{ if area == "quorum" { "cluster/simulated-quorum" } else { area + "/simulated" } }}
 
-# Check that the public Rust items are compatible with the released ones (needs cargo-semver-checks).
-compatible:
-    tests/compatible
-
 # Test the lock-free code under every interleaving that loom finds.
 loom:
     tests/loom/run
