@@ -122,17 +122,40 @@ pub(crate) fn find_local_follower(
     replica.filter(|_| follows && image.replicas.contains(&broker.id))
 }
 
-/// Like [`find_local_follower`], for a consumer. A follower that is out of sync may be empty. It
-/// would call a valid offset out of range, and the consumer would reset its position. A damaged
-/// follower keeps the end of its log.
+/// How far a follower has kept up with its leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FollowerState {
+    /// It has every committed record.
+    InSync,
+    /// It may lack committed records, but receives them.
+    Copying,
+    /// It may lack committed records, and receives none.
+    Stalled,
+}
+
+/// Like [`find_local_follower`], for a consumer. Without `is_metadata_current`, the follower may
+/// have left the ISR without knowing it.
+///
+/// A follower that is out of sync is readable only once the leader has confirmed its log. Until
+/// then, it may hold records that an unclean election has discarded.
 pub(crate) fn find_readable_follower(
     broker: &Broker,
     topic: &TopicImage,
     partition: i32,
-) -> Option<Arc<Replica>> {
+    is_metadata_current: bool,
+) -> Option<(Arc<Replica>, FollowerState)> {
     let (_, image) = find_partition(topic, partition).ok()?;
-    let has_records = image.isr.contains(&broker.id) || image.is_damaged(broker.id);
-    find_local_follower(broker, topic, partition).filter(|_| has_records)
+    let replica = find_local_follower(broker, topic, partition)?;
+    let state = if is_metadata_current && image.isr.contains(&broker.id) {
+        FollowerState::InSync
+    } else if !replica.is_aligned_in(image.leader_epoch) {
+        return None;
+    } else if replica.is_copying(clock::mono()) {
+        FollowerState::Copying
+    } else {
+        FollowerState::Stalled
+    };
+    Some((replica, state))
 }
 
 /// Selects an in-sync follower in the consumer's `rack` as the preferred read replica (KIP-392).

@@ -36,6 +36,9 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_
 /// nothing arrives for this much longer, the connection is replaced: a firewall may have forgotten
 /// it.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// The shortest time between two confirmations that the partitions are being copied. Each visits
+/// all partitions, including the idle ones. It must be well below `SILENCE_MAX`.
+const CONFIRMATION_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before the task checks again whether this broker has registered.
 const REGISTRATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -58,6 +61,7 @@ struct Leader {
     /// fetches.
     side_connection: Option<PeerConnection>,
     backoff: Backoff,
+    next_confirmation: MonoMillis,
     reporter: Reporter,
 }
 
@@ -79,6 +83,7 @@ pub(super) async fn run(
         timer: None,
         side_connection: None,
         backoff: BACKOFF,
+        next_confirmation: clock::mono(),
     };
     while !leader.is_ended {
         let outcome = leader.run_round().await;
@@ -319,6 +324,9 @@ impl Leader {
             }
         }
         self.partitions.end_answer();
+        if self.settings.reads_nearby {
+            self.confirm_copying_if_due(clock::mono());
+        }
         // Full fetches are not measured, because their duration depends more on the number of
         // partitions than on the link.
         if let Ok(held) = held
@@ -330,6 +338,17 @@ impl Leader {
                 .note_work(clock::uptime().saturating_sub(arrived_at));
         }
         Ok(true)
+    }
+
+    /// Tells the replicas that they still copy, so that consumers may wait at their ends.
+    fn confirm_copying_if_due(&mut self, now: MonoMillis) {
+        if now < self.next_confirmation {
+            return;
+        }
+        self.next_confirmation = now.saturating_add(CONFIRMATION_INTERVAL);
+        let patience = self.settings.wait_max.saturating_add(SILENCE_MAX);
+        self.partitions
+            .confirm_copying(now.saturating_add(patience));
     }
 
     /// Handles an error for a whole fetch. Pauses unless the leader has only lost the session. The

@@ -54,6 +54,8 @@ struct Settings {
     broker_epoch: Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
     throttle: Arc<Throttle>,
     problems: Problems,
+    /// Whether leaders send consumers to followers.
+    reads_nearby: bool,
     allows_spare_fetch: bool,
     wait_max: Duration,
     request_timeout: Duration,
@@ -127,6 +129,7 @@ pub fn start_reporting(
         broker_epoch,
         throttle,
         problems: problems.clone(),
+        reads_nearby: config.broker.reads_nearby,
         allows_spare_fetch: pipeline::allows_spare(replica, config.broker.reads_nearby),
         wait_max: replica.fetch_wait_max,
         request_timeout: replica.request_timeout,

@@ -76,6 +76,7 @@ impl Limit<'_> {
 
 /// One followed partition.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 struct Followed {
     replica: Arc<Replica>,
     leader_epoch: LeaderEpoch,
@@ -89,6 +90,9 @@ struct Followed {
     has_caught_up: bool,
     /// Whether an answer has reached the high watermark, so that the rate of healing no longer applies.
     has_fetched_backlog: bool,
+    /// Whether the replica has accepted the last answer, and has not been found outside the fetch
+    /// session since.
+    is_copying: bool,
     _watching: Watching,
 }
 
@@ -242,6 +246,7 @@ impl Partitions {
             backoff: BACKOFF,
             has_caught_up: false,
             has_fetched_backlog: false,
+            is_copying: false,
             _watching: watching,
         };
         self.all.insert(key, followed);
@@ -576,6 +581,7 @@ impl Partitions {
             _ => {}
         }
         followed.backoff.reset();
+        followed.is_copying = true;
         self.pace(now, limit, (key, data), requested.offset..expected);
         self.examine(now, key);
     }
@@ -583,6 +589,7 @@ impl Partitions {
     /// Pauses a partition, for longer after each consecutive failure.
     fn back_off(&mut self, now: MonoMillis, key: ReplicaKey) {
         if let Some(followed) = self.all.get_mut(&key) {
+            followed.is_copying = false;
             let pause = followed.backoff.fail();
             self.pause_until(key, now.saturating_add(pause));
         }
@@ -592,11 +599,13 @@ impl Partitions {
     /// nothing has changed. This passes that implied answer to each unaligned replica.
     pub fn end_answer(&mut self) {
         for (key, state) in std::mem::take(&mut self.omitted) {
-            let Some(replica) = self.replica(key) else {
+            let requested = self.asked(key);
+            let Some(followed) = self.all.get_mut(&key) else {
                 continue;
             };
-            let requested = self.asked(key);
+            let replica = &followed.replica;
             if let Some(requested) = requested {
+                followed.is_copying = true;
                 let records = Bytes::new();
                 replica.leader_said(FromLeader {
                     leader_epoch: requested.leader_epoch,
@@ -607,6 +616,15 @@ impl Partitions {
             if !requested.is_some_and(|requested| replica.is_aligned_in(requested.leader_epoch)) {
                 self.unaligned.insert(key, state);
             }
+        }
+    }
+
+    /// Confirms to each replica that it copies, unless its partition fails or is held back. Call
+    /// this after an answer, which also covers the idle partitions that it omits.
+    pub(super) fn confirm_copying(&mut self, until: MonoMillis) {
+        for (key, followed) in self.all.iter_mut().filter(|(_, it)| it.is_copying) {
+            followed.replica.confirm_copying(until);
+            followed.is_copying = self.session.asked(*key).is_some();
         }
     }
 }

@@ -7,8 +7,10 @@
 //! A delayed `Follow` order or response is harmless, because it carries its leader epoch.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use ottla_storage::time::MonoMillis;
 use ottla_storage::{LeaderEpoch, Offset};
 use tokio::sync::mpsc;
 
@@ -45,6 +47,20 @@ pub type FetchOrders = mpsc::UnboundedSender<FetchOrder>;
 )]
 pub fn queue() -> (FetchOrders, mpsc::UnboundedReceiver<FetchOrder>) {
     mpsc::unbounded_channel()
+}
+
+impl Replica {
+    /// Records that this follower copies from its leader. The fetcher must confirm that again
+    /// before `until`, so that any kind of stall ends it.
+    pub fn confirm_copying(&self, until: MonoMillis) {
+        self.copying_until
+            .fetch_max(until.as_millis(), Ordering::Relaxed);
+    }
+
+    /// Whether the last [`Replica::confirm_copying`] still holds.
+    pub fn is_copying(&self, now: MonoMillis) -> bool {
+        now.as_millis() < self.copying_until.load(Ordering::Relaxed)
+    }
 }
 
 /// A leader's fetch response for one partition.

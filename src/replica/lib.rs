@@ -131,6 +131,8 @@ pub struct Replica {
     is_expiring_producers: AtomicBool,
     /// The earliest time for another attempt to open the log, in monotonic milliseconds.
     no_open_before: AtomicU64,
+    /// Until when this replica counts as copying from its leader, in monotonic milliseconds.
+    copying_until: AtomicU64,
     /// The data directory that the metadata assign to this replica.
     assigned_directory: Mutex<DirectoryId>,
     /// The directory that has the log, or in which the log will be created.
@@ -191,6 +193,7 @@ impl Replica {
                 is_open_requested: AtomicBool::new(false),
                 is_expiring_producers: AtomicBool::new(false),
                 no_open_before: AtomicU64::new(0),
+                copying_until: AtomicU64::new(0),
                 assigned_directory: Mutex::new(assigned_directory),
                 directory: Mutex::default(),
                 damage_state: Mutex::default(),

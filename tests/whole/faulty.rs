@@ -35,7 +35,7 @@ impl Lab {
         self.run(&format!("reassign apply {}", path.display()), "");
     }
 
-    fn let_control(&self, id: i32) {
+    pub(crate) fn let_control(&self, id: i32) {
         self.run("cluster health --wait --brokers 3", "");
         until("the node leads the quorum", || {
             self.try_run(&format!("quorum transfer {id}"), "").code() == 0
@@ -46,7 +46,7 @@ impl Lab {
         produce(&mut self.connect(leader), "t", -1, &batch(&["value"])).0
     }
 
-    fn until_written(&self, leader: i32) {
+    pub(crate) fn until_written(&self, leader: i32) {
         until("the broker accepts a write", || {
             self.try_write(leader) == ErrorCode::None
         });

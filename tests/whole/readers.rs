@@ -1,6 +1,7 @@
 //! What a stock consumer gets from a log that has a history: no batch without records, and no error
 //! that Kafka would not give. Followers and ottla's own client get the log as it is.
 
+mod followers;
 mod groups;
 mod holes;
 

@@ -40,6 +40,7 @@ const CHANGE_QUEUE_CAPACITY_PER_PARTITION: usize = 16;
 /// What a partition's fetch result depends on besides the replica, such as who is fetching and at
 /// which isolation level. If any of this changes, all partitions of the session are read again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Viewpoint {
     /// A metadata version that changes whenever the brokers' registrations or the ACLs change.
     pub rules: ImageVersion,
@@ -52,6 +53,9 @@ pub struct Viewpoint {
     pub is_read_committed: bool,
     /// Whether the client is a consumer that may fetch from a follower.
     pub reads_anywhere: bool,
+    /// Whether the controller has recently confirmed this broker's metadata, so that its followers
+    /// know whether they are in sync. Set only with `reads_anywhere`.
+    pub is_metadata_current: bool,
     /// The consumer's rack, or an empty string.
     pub rack: String,
     /// The listener and the client's address. They can change, because a session may continue over

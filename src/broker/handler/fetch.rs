@@ -23,6 +23,8 @@
 //!   a log that is still closed, they get `NotLeaderOrFollower`.
 //! - If `replica.selector.class` enables it, a consumer that names its rack may be redirected to a
 //!   replica in that rack, where it reads committed records (KIP-392).
+//! - A follower that is out of sync serves the committed records that it has, and sends the consumer
+//!   to the leader for any others (`read::out_of_sync`).
 //!
 //! # Followers
 //!
@@ -325,6 +327,8 @@ fn decode_fetch(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
             is_read_committed: request.isolation_level == 1,
             reads_anywhere: cx.version >= FIRST_VERSION_WITH_FETCH_FROM_FOLLOWER
                 && follower.is_none(),
+            // `select_partitions_to_read` sets this.
+            is_metadata_current: false,
             rack: request.rack_id.into_owned(),
             origin: Some((cx.connection.listener.clone(), cx.connection.peer.ip())),
             groups: cx.connection.groups(),

@@ -80,27 +80,3 @@ fn a_follower_sends_a_consumer_at_its_hole_to_the_leader() {
         },
     );
 }
-
-/// Regression: the offset was out of range there, so a consumer reset its group's position.
-#[test]
-fn a_follower_with_a_new_disk_sends_a_consumer_to_the_leader() {
-    let mut lab = Lab::start_three();
-    fill(&lab, &[1, 2]);
-    lab.run(
-        "broker config set follower.replication.throttled.rate=0",
-        "",
-    );
-    lab.run(
-        "topic alter t --set follower.replication.throttled.replicas=*",
-        "",
-    );
-    lab.stop(2);
-    lab.wipe(2);
-    lab.start_all();
-    let answer = fetch(&mut lab.connect(2), &request("t", LOST, 1));
-    assert_eq!(answer.error, ErrorCode::NotLeaderOrFollower);
-    assert_ne!(
-        lab.json("topic describe t")["topics"][0]["partitions"][0]["isr"][1],
-        2
-    );
-}

@@ -150,6 +150,12 @@ impl<'a> ResponseParts<'a> {
                 offset: ask.read_offset(),
             };
         }
+        // After the error alone, franz-go would stay with its follower for 30 minutes.
+        if data.error_code == ErrorCode::NotLeaderOrFollower
+            && let Some(leader) = target.fallback
+        {
+            data.preferred_read_replica = leader.get();
+        }
         if let Some(id) = target.topic
             && is_leader_change_error(data.error_code)
             && cx.version >= FIRST_VERSION_WITH_NODE_ENDPOINTS

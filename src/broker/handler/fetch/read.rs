@@ -3,6 +3,7 @@
 //! Each partition is read from a single immutable view, so its offsets and its records are
 //! consistent.
 
+mod out_of_sync;
 mod stock;
 mod tiered;
 
@@ -19,7 +20,7 @@ use ottla_wire::messages::fetch::EpochEndOffset;
 use super::{AdmittedFetch, Fetch, Follower, PartitionToRead};
 use crate::ToErrorCode as _;
 use crate::fetch_session::{Offsets, PartitionAnswer, PartitionAsk, Sent};
-use crate::partitions::check_leader_epoch;
+use crate::partitions::{FollowerState, check_leader_epoch};
 use crate::remote::Remote;
 
 /// The result of reading one partition. As in the protocol, an offset of -1 means that there is no
@@ -41,7 +42,8 @@ pub struct PartitionRead {
     /// Whether the response must send the log start offset to the follower, even if the session has
     /// sent it before.
     must_send_log_start: bool,
-    /// Whether the fetch offset has reached the end of the range that the client may read.
+    /// Whether the fetch offset has reached the end of the range that the client may read, so that
+    /// the partition may rest in the client's session.
     is_at_end: bool,
     /// The end of the returned records, where the follower's next fetch continues. Set only for a
     /// follower with several fetches in flight, whose request has a nonzero `stream_id`.
@@ -373,8 +375,11 @@ pub(super) fn read_partition(
             read
         }
         View::Refused(refusal) => PartitionRead::error(refusal.code()),
-        View::Followed(followed) if target.is_followed => read_tiers(followed.into()),
-        View::Followed(_) => PartitionRead::error(ErrorCode::NotLeaderOrFollower),
+        View::Followed(followed) => match target.follower_state {
+            Some(FollowerState::InSync) => read_tiers(followed.into()),
+            Some(state) => out_of_sync::adapt(read_tiers(followed.into()), state),
+            None => PartitionRead::error(ErrorCode::NotLeaderOrFollower),
+        },
         View::Closed => {
             replica.ask_open();
             results.is_opening = true;

@@ -7,6 +7,7 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId, TopicImage};
 use ottla_replica::Replica;
 use ottla_replica::throttle::{Side, Throttle};
+use ottla_telemetry::clock;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 
@@ -14,7 +15,7 @@ use super::{AdmittedFetch, Follower};
 use crate::authorize::{Operation, find_allowed_topic};
 use crate::context::Context;
 use crate::fetch_session::{PartitionAsk, PartitionKey, Place, TopicKey};
-use crate::partitions::{self, PartitionLookupError, TopicNameOrId};
+use crate::partitions::{self, FollowerState, PartitionLookupError, TopicNameOrId};
 
 /// One partition that a fetch must read, with the results of its metadata lookup and access checks.
 #[derive(Clone, Debug)]
@@ -31,10 +32,12 @@ pub(super) struct PartitionToRead {
     /// Whether the partition is unknown, or the consumer may not read it. Always false if the
     /// client claims to be a follower.
     pub(super) is_unknown: bool,
-    /// Whether the local replica is a follower from which this consumer may read.
-    pub(super) is_followed: bool,
+    /// Set if the local replica is a follower from which this consumer may read.
+    pub(super) follower_state: Option<FollowerState>,
     /// The follower in the consumer's rack to which the consumer should be redirected, if any.
     pub(super) nearby: Option<BrokerId>,
+    /// The leader to which a consumer with a rack should return if this broker refuses it.
+    pub(super) fallback: Option<BrokerId>,
     /// The replication throttle that applies to this follower and partition, if any.
     pub(super) throttle: Option<Arc<Throttle>>,
 }
@@ -78,11 +81,16 @@ impl AdmittedFetch {
         }
         self.fetch.viewpoint.rules = image.brokers_and_acls_version();
         self.fetch.viewpoint.groups = cx.connection.groups();
+        let contact = &cx.broker.contact;
+        self.fetch.viewpoint.is_metadata_current = self.fetch.viewpoint.reads_anywhere
+            && contact.has_controller(clock::mono())
+            && !contact.has_outdated_metadata();
         let viewpoint = &self.fetch.viewpoint;
         let mut is_behind = false;
         let follower = viewpoint.follower;
         let is_refused = viewpoint.is_refused;
         let reads_anywhere = viewpoint.reads_anywhere;
+        let is_metadata_current = viewpoint.is_metadata_current;
         let rack = viewpoint.rack.as_str();
         // Redirect consumers to a follower in their rack only from the feature level of
         // `Reassignments` on. At a lower level, the follower may run an older release, which would
@@ -110,15 +118,23 @@ impl AdmittedFetch {
             let followed = here
                 .filter(|_| matches!(leader, Err(PartitionLookupError::Elsewhere)))
                 .and_then(|topic| {
-                    partitions::find_readable_follower(&cx.broker, topic, key.partition)
+                    partitions::find_readable_follower(
+                        &cx.broker,
+                        topic,
+                        key.partition,
+                        is_metadata_current,
+                    )
                 });
-            let is_followed = followed.is_some();
+            let (followed, follower_state) = followed.unzip();
             let leader = followed.map_or(leader, Ok);
             let nearby = here
-                .filter(|_| !is_followed && sends_nearby)
+                .filter(|_| follower_state.is_none() && sends_nearby)
                 .and_then(|topic| {
                     partitions::find_replica_in_rack(cx, image, topic, key.partition, rack)
                 });
+            let fallback = here
+                .filter(|_| sends_nearby)
+                .and_then(|topic| find_fallback(cx, image, topic.id(), key.partition, ask));
             is_behind |= matches!(leader, Err(PartitionLookupError::NotApplied));
             let is_unknown = follower.is_none()
                 && !is_refused
@@ -145,8 +161,9 @@ impl AdmittedFetch {
                 topic,
                 replica,
                 is_unknown,
-                is_followed,
+                follower_state,
                 nearby,
+                fallback,
             }
         };
         let partitions = &mut session.partitions;
@@ -155,6 +172,19 @@ impl AdmittedFetch {
         self.resting_count = partitions.count() - self.targets.len();
         is_behind
     }
+}
+
+/// The partition's leader on another broker, unless the consumer is known to have missed its
+/// election. That consumer needs the new leader epoch, which a preferred read replica does not have.
+fn find_fallback(
+    cx: &Context,
+    image: &MetadataImage,
+    topic: TopicId,
+    partition: i32,
+    ask: &PartitionAsk,
+) -> Option<BrokerId> {
+    let (leader, leader_epoch) = partitions::leader_hint(cx, image, topic, partition)?;
+    (ask.current_leader_epoch < 0 || ask.current_leader_epoch == leader_epoch).then_some(leader)
 }
 
 fn is_throttled(
