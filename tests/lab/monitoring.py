@@ -36,7 +36,7 @@ class Lab:
     def __init__(self, home: Path, config: Sequence[str], **options: Any) -> None:
         """The options are those of `Cluster`."""
         self.home, self.cluster = home, Cluster(home, config, **options)
-        self.http = [f"127.0.0.1:{free_port()}" for _ in self.cluster.nodes]
+        self.http = [f"{node.host}:{free_port()}" for node in self.cluster.nodes]
         for node, address in zip(self.cluster.nodes, self.http):
             node.config.append(f"http.listener={address}")
 
