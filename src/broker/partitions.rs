@@ -129,8 +129,10 @@ pub(crate) enum FollowerState {
     InSync,
     /// It may lack committed records, but receives them.
     Copying,
-    /// It may lack committed records, and receives none.
+    /// It has left the ISR, and receives no records.
     Stalled,
+    /// It receives neither records nor metadata, and was in the ISR when it last did.
+    CutOff,
 }
 
 /// Like [`find_local_follower`], for a consumer. Without `is_metadata_current`, the follower may
@@ -146,12 +148,15 @@ pub(crate) fn find_readable_follower(
 ) -> Option<(Arc<Replica>, FollowerState)> {
     let (_, image) = find_partition(topic, partition).ok()?;
     let replica = find_local_follower(broker, topic, partition)?;
-    let state = if is_metadata_current && image.isr.contains(&broker.id) {
+    let is_in_isr = image.isr.contains(&broker.id);
+    let state = if is_in_isr && is_metadata_current {
         FollowerState::InSync
     } else if !replica.is_aligned_in(image.leader_epoch) {
         return None;
     } else if replica.is_copying(clock::mono()) {
         FollowerState::Copying
+    } else if is_in_isr {
+        FollowerState::CutOff
     } else {
         FollowerState::Stalled
     };

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::fetch::FetchRequest;
 use rustix::process::Signal;
 
 use super::{Fetched, fetch, request};
@@ -36,6 +37,14 @@ fn until_error(client: &mut Client, offset: i64, error: ErrorCode) {
     );
 }
 
+/// The error and the preferred read replica in the answer.
+fn redirection(client: &mut Client, request: &FetchRequest<'_>) -> (ErrorCode, i32) {
+    client.call(12, request, |it| {
+        let partition = &it.responses[0].partitions[0];
+        (partition.error_code, partition.preferred_read_replica)
+    })
+}
+
 /// Regression: it refused every fetch, so some libraries got nothing while it was sidelined.
 #[test]
 fn a_sidelined_follower_serves_its_records_and_gives_up_its_consumers_when_it_cannot_copy() {
@@ -65,10 +74,7 @@ fn a_sidelined_follower_serves_its_records_and_gives_up_its_consumers_when_it_ca
     beyond_end.rack_id = "near".into();
     for (leader_epoch, preferred) in [(-1, 1), (0, -1)] {
         beyond_end.topics[0].partitions[0].current_leader_epoch = leader_epoch;
-        let named = client.call(12, &beyond_end, |it| {
-            it.responses[0].partitions[0].preferred_read_replica
-        });
-        assert_eq!(named, preferred);
+        assert_eq!(redirection(&mut client, &beyond_end).1, preferred);
     }
 
     // The follower still counts as copying when the leader's answers have long omitted the partition.
@@ -99,7 +105,7 @@ fn a_follower_that_hears_no_other_node_gives_up_the_consumers_at_its_end() {
     let mut client = lab.connect(3);
     until_served(&mut client, 0);
     until_error(&mut client, 50, ErrorCode::OffsetOutOfRange);
-    // After these fetches, the partition rests.
+    // Repeated fetches let the partition rest, and no change of the replica will wake it.
     for _ in 0..3 {
         until_error(&mut client, 1, ErrorCode::None);
     }
@@ -110,13 +116,15 @@ fn a_follower_that_hears_no_other_node_gives_up_the_consumers_at_its_end() {
     until_error(&mut client, 1, ErrorCode::NotLeaderOrFollower);
     until_error(&mut client, 50, ErrorCode::NotLeaderOrFollower);
     until_served(&mut client, 0);
+    let mut with_rack = request("t", 1, 1);
+    with_rack.rack_id = "near".into();
+    assert_eq!(redirection(&mut client, &with_rack), (ErrorCode::None, 1));
 }
 
 #[test]
 fn a_follower_serves_no_record_that_an_unclean_election_has_discarded() {
     let mut lab = Lab::three();
-    // No gate opens, so node 1 never learns that its log differs from that of node 2.
-    advertise_gate(&mut lab, 2);
+    let front = advertise_gate(&mut lab, 2);
     lab.start_all();
     let settings = [
         ("min.insync.replicas", "1"),
@@ -128,7 +136,10 @@ fn a_follower_serves_no_record_that_an_unclean_election_has_discarded() {
     lab.stop(1);
     lab.spawn(2);
     lab.until_serves(2);
+    let gate = Gate::open(front, lab.address(2));
     until_in_sync(&lab, &[2]);
+    // Node 1 never learns that its log differs from that of node 2.
+    drop(gate);
     lab.start_all();
     until_in_sync(&lab, &[2]);
     assert_eq!(

@@ -36,8 +36,8 @@ pub struct PartitionRead {
     /// The aborted transactions that overlap `range`. A `read_committed` consumer uses them to skip
     /// aborted records.
     pub aborted: Vec<AbortedTransaction>,
-    /// The preferred read replica (KIP-392): a replica in the consumer's rack, from which the
-    /// consumer should fetch instead.
+    /// The preferred read replica (KIP-392), from which the consumer should fetch instead. A leader
+    /// names a replica in the consumer's rack, and a follower that is cut off names the leader.
     pub nearby: Option<BrokerId>,
     /// Whether the response must send the log start offset to the follower, even if the session has
     /// sent it before.
@@ -377,7 +377,7 @@ pub(super) fn read_partition(
         View::Refused(refusal) => PartitionRead::error(refusal.code()),
         View::Followed(followed) => match target.follower_state {
             Some(FollowerState::InSync) => read_tiers(followed.into()),
-            Some(state) => out_of_sync::adapt(read_tiers(followed.into()), state),
+            Some(state) => out_of_sync::adapt(read_tiers(followed.into()), state, target.fallback),
             None => PartitionRead::error(ErrorCode::NotLeaderOrFollower),
         },
         View::Closed => {
