@@ -29,6 +29,7 @@ use crate::time::WallMillis;
 mod std_fs;
 
 pub use std_fs::StdFs;
+pub(crate) use std_fs::set_modified_if_allowed;
 
 /// How [`Fs::open`] opens a file. Every mode but `Read` allows reads and writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +115,7 @@ pub trait File: Debug + Send + Sync {
     /// Returns the file's length and modification time.
     fn stat(&self) -> io::Result<FileStat>;
 
-    /// Sets the file's modification time.
+    /// Sets the file's modification time. Does nothing on a file system that does not allow it.
     fn set_modified(&self, modified: WallMillis) -> io::Result<()>;
 
     /// The file descriptor, for system calls such as `sendfile`. `None` if the file lives in

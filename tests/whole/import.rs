@@ -161,6 +161,19 @@ fn one_node_comes_along_without_an_unfinished_metadata_transaction() {
     assert_eq!(lab.json("cluster status")["cluster_id"], "from-kafka");
 }
 
+/// The import copies the last segment, and tries to give the copy the time of the original.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
+fn an_import_needs_no_permission_to_set_file_times() {
+    let mut lab = Lab::alone().with_machines();
+    lab.set_machine(1, "foreign-files", 1);
+    kafka(&lab, 1, &cluster(&[1]), &["a", "b"]);
+    lab.run_on_machine(1, "import kafka kafka-1 --id 1 --data data-1")
+        .succeeded();
+    lab.start_all();
+    assert_eq!(values(&lab), "a\nb\n");
+}
+
 #[test]
 fn what_cannot_be_taken_whole_is_refused_and_leaves_nothing() {
     let lab = Lab::alone();

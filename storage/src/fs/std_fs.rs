@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::sync::{Arc, Once};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
@@ -84,8 +84,7 @@ impl File for StdFile {
 
     fn set_modified(&self, modified: WallMillis) -> io::Result<()> {
         let millis = u64::try_from(modified.as_millis()).unwrap_or(0);
-        self.0
-            .set_modified(UNIX_EPOCH + Duration::from_millis(millis))
+        set_modified_if_allowed(&self.0, UNIX_EPOCH + Duration::from_millis(millis))
     }
 
     fn fd(&self) -> Option<BorrowedFd<'_>> {
@@ -178,6 +177,31 @@ impl Fs for StdFs {
         let volume = rustix::fs::statvfs(dir)?;
         let blocks = volume.f_bfree.saturating_sub(volume.f_bavail);
         Ok(blocks.saturating_mul(volume.f_frsize))
+    }
+}
+
+/// Sets a file's modification time, unless the file system refuses. Only a file's owner may set it,
+/// and on some network shares every file belongs to root. The file then keeps the time of its last
+/// write, which is later, so no record expires early.
+pub(crate) fn set_modified_if_allowed(file: &fs::File, modified: SystemTime) -> io::Result<()> {
+    static WARNING: Once = Once::new();
+    let refusals = [
+        Errno::PERM,
+        Errno::ACCESS,
+        Errno::NOTSUP,
+        Errno::OPNOTSUPP,
+        Errno::NOSYS,
+        Errno::INVAL,
+    ];
+    match file.set_modified(modified) {
+        Err(error) if Errno::from_io_error(&error).is_some_and(|it| refusals.contains(&it)) => {
+            WARNING.call_once(|| {
+                tracing::warn!(%error, "a file system refuses to set the time of a file, so records \
+                    without timestamps may be kept longer than their retention");
+            });
+            Ok(())
+        }
+        result => result,
     }
 }
 

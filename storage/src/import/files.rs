@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::{ImportError, ReplayedState};
 use crate::batch::{HEADER_SIZE, OFFSETS_PER_BATCH_MAX, encode_offset_gap_filler};
 use crate::directory::{Fault, replace_file_atomically};
-use crate::fs::StdFs;
+use crate::fs::{StdFs, set_modified_if_allowed};
 use crate::ids::{LeaderEpoch, LogId, Offset};
 use crate::journal::LogState;
 use crate::log::{ActiveSegmentState, LoadedLog, SegmentConfig, Transactions, files};
@@ -152,7 +152,7 @@ impl LogBuilder {
             let end = gap.end.min(start.saturating_add(OFFSETS_PER_BATCH_MAX));
             let mut file = self.create_segment(start)?;
             file.write_all(&encode_offset_gap_filler(&(start..end), epoch_before(end)))?;
-            file.set_modified(modified)?;
+            set_modified_if_allowed(&file, modified)?;
             ottla_platform::file::sync_all(&file)?;
             let index = ActiveSegmentState::new(start, &SegmentConfig::default()).index;
             write_index_files(&self.home, start, &index).map_err(Fault::into_source)?;
@@ -251,6 +251,6 @@ fn copy_file_prefix(from: &Path, to: &Path, size: u64) -> io::Result<File> {
     if io::copy(&mut (&from).take(size), &mut to)? < size {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    to.set_modified(from.metadata()?.modified()?)?;
+    set_modified_if_allowed(&to, from.metadata()?.modified()?)?;
     Ok(to)
 }

@@ -77,8 +77,8 @@ impl Rewriter {
     pub(super) fn finish(mut self) -> Result<bool, Fault> {
         if !self.has_skipped {
             self.write_chunk()?;
-            // Retention uses this time for records without timestamps. Only the file's owner may
-            // set it, and a failure merely keeps these records longer.
+            // Retention uses this time for records without timestamps. A failure merely keeps these
+            // records longer.
             let _ = self.file.set_modified(self.modified);
         }
         Ok(!self.has_skipped)

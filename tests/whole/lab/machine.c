@@ -41,6 +41,14 @@ int fdatasync(int fd) {
     return syscall(SYS_fdatasync, fd);
 }
 
+// Only a file's owner may set its times.
+int futimens(int fd, const struct timespec times[2]) {
+    if (!dial("foreign-files"))
+        return syscall(SYS_utimensat, fd, NULL, times, 0);
+    errno = EPERM;
+    return -1;
+}
+
 int mkdir(const char *path, mode_t mode) {
     if (!dial("read-only"))
         return syscall(SYS_mkdirat, AT_FDCWD, path, mode);

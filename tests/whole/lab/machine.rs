@@ -13,6 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, oneshot};
 
 use super::Lab;
+use super::run::{Done, command, finish};
 
 pub(crate) const LIBRARY: &str = "machine.so";
 
@@ -21,6 +22,16 @@ impl Lab {
     pub(crate) fn with_machines(self) -> Self {
         self.compile_library(LIBRARY, include_str!("machine.c"));
         self
+    }
+
+    /// Runs the words of `line` as a command in the lab's directory, on the machine of node `id`.
+    pub(crate) fn run_on_machine(&self, id: i32, line: &str) -> Done {
+        let mut command = command(&line.split(' ').collect::<Vec<_>>());
+        command
+            .env("LD_PRELOAD", self.path(LIBRARY))
+            .env("LAB_MACHINE", self.data(id))
+            .current_dir(self.path(""));
+        finish(command.spawn().unwrap(), b"")
     }
 
     /// The start of a command line that runs a program with the portable calls and the sockets of
@@ -40,7 +51,7 @@ impl Lab {
         assert!(compiler.status().unwrap().success());
     }
 
-    /// `dial` is `days-ahead`, `sync-ms`, `hangs` or `read-only`.
+    /// `dial` is `days-ahead`, `sync-ms`, `hangs`, `read-only` or `foreign-files`.
     pub(crate) fn set_machine(&self, id: i32, dial: &str, amount: i64) {
         symlink(amount.to_string(), self.path("dial")).unwrap();
         fs::rename(self.path("dial"), self.data(id).with_added_extension(dial)).unwrap();

@@ -14,7 +14,7 @@ use rustix::process::Signal;
 use crate::lab::client::Client;
 use crate::lab::records::{create_topic, produce};
 use crate::lab::run::signal;
-use crate::lab::{IDS, Lab, PATIENCE, until};
+use crate::lab::{IDS, Lab, PATIENCE, assert_says, until};
 
 const KEYS: usize = 7;
 
@@ -133,6 +133,31 @@ fn the_latest_value_of_each_key_is_served_throughout() {
         }
         assert_eq!(latest(&read_all(&mut lab.connect(1), "t")), wanted);
     }
+}
+
+/// Regression: on a share whose files belong to root, the first compaction stopped the node.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
+fn a_node_that_may_not_set_file_times_compacts() {
+    let mut lab = Lab::alone().with_machines();
+    lab.set_machine(1, "foreign-files", 1);
+    let settings = [
+        "log.cleanup.policy=compact",
+        "log.segment.bytes=1048576",
+        "log.cleaner.backoff.ms=20",
+    ];
+    lab.listen("PLAINTEXT", &settings);
+    let mut client = lab.connect(1);
+    assert_eq!(create_topic(&mut client, "t"), ErrorCode::None);
+    for number in 0..30 {
+        let (error, _) = produce(&mut client, "t", -1, &keyed(number));
+        assert_eq!(error, ErrorCode::None);
+    }
+    assert_says(lab.node(1), &["refuses to set the time"]);
+    assert_says(lab.node(1), &["cleaned a log", "records_dropped"]);
+    let found = read_all(&mut client, "t");
+    assert!(found.len() < 30);
+    assert_eq!(latest(&found).len(), KEYS);
 }
 
 /// Whether a segment of `t-0` on this node has these bytes. `None` if a file was replaced
