@@ -150,6 +150,17 @@ pub enum StartError {
         /// The cluster ids of the two directories.
         clusters: [String; 2],
     },
+    /// Two data directories of a single node each hold a quorum's log.
+    #[error(
+        "{} and {} both hold the cluster's metadata, and only one of them can be used. Choose the directory that was first \
+         in --data while your topics were in use, and list it first. Then move the subdirectory `raft` out of the other one, \
+         and start the node again (see docs/cluster.md)",
+        dirs[0].display(), dirs[1].display()
+    )]
+    TwoQuorumLogs {
+        /// The two directories.
+        dirs: [PathBuf; 2],
+    },
     /// A data directory holds a malformed cluster id.
     #[error(
         "the cluster id {id:?} of {dir} is not 22 characters of base64: restore meta.properties"
@@ -418,7 +429,7 @@ impl Node {
         let status_socket = container::StatusSocket::start(&config, &endpoints, monitor.clone());
         let work = worker::start().map_err(StartError::Thread)?;
         let map = Arc::new(ReplicaMap::default());
-        let directories = Directories::open(&config, &disks.storage, &map)?;
+        let directories = Directories::open(&config, disks, &map)?;
         descriptors.set_directories(
             directories
                 .all()

@@ -109,8 +109,16 @@ pub trait ClusterIdentity: Send + Sync {
     /// The cluster id that is stored on the disk, or `None` if the disk belongs to no cluster yet.
     fn cluster(&self) -> Option<Uuid>;
 
-    /// Chooses the id for a new cluster.
-    fn new_cluster(&self) -> Uuid;
+    /// Prepares the disk for a cluster that this node creates, and returns the cluster's id.
+    /// `chosen` is the id from an earlier attempt, which may have been a peer's.
+    ///
+    /// # Errors
+    /// The disk must not hold a new cluster, or a write failed.
+    fn found_cluster(&self, chosen: Option<Uuid>) -> Result<Uuid, Box<dyn Error + Send + Sync>>;
+
+    /// Whether [`ClusterIdentity::found_cluster`] stored the cluster id in the current metadata
+    /// directory. Only that directory can hold an interrupted first start of a single node.
+    fn is_founder(&self) -> bool;
 
     /// Durably stores the cluster id on the disk. Storing the same id again is allowed.
     ///
@@ -309,6 +317,17 @@ pub enum QuorumError {
          --adopt-all` with this node's flags"
     )]
     MetadataLost {
+        /// The directory in which the quorum's log was expected.
+        dir: PathBuf,
+    },
+    /// A node without peers has neither partitions nor metadata, but its directory has belonged to
+    /// a cluster that was created elsewhere.
+    #[error(
+        "the data directory belongs to a cluster, but {dir} lacks that cluster's metadata, so this node does not start as a \
+         new, empty cluster. List the directory that holds the metadata first in --data again, and check that its disk is \
+         mounted. If the cluster has other nodes, give --peers or --join. To create a new cluster, use an empty directory"
+    )]
+    FoundedElsewhere {
         /// The directory in which the quorum's log was expected.
         dir: PathBuf,
     },
@@ -564,8 +583,8 @@ impl QuorumStartup {
         self.must_join = self.config.identity.has_partition_logs() && !is_imported;
         if let Some(cluster) = me.cluster {
             self.handle_damaged_log().await?;
-            if self.must_join && is_alone && !self.has_log()? {
-                return Err(QuorumError::MetadataLost { dir });
+            if is_alone && !self.has_log()? {
+                self.refuse_second_history()?;
             }
             let raft = self
                 .start_raft(cluster, me.incarnation, &mut machine)
@@ -582,10 +601,10 @@ impl QuorumStartup {
         } else if is_alone && self.has_log()? {
             return Err(QuorumError::IdentityLost { dir });
         }
+        if is_alone {
+            self.refuse_second_history()?;
+        }
         if self.must_join {
-            if is_alone {
-                return Err(QuorumError::MetadataLost { dir });
-            }
             self.listener_state.set_initialized();
         }
         if !self.seeds.is_empty() {
@@ -621,7 +640,8 @@ impl QuorumStartup {
                     return self.start_raft(cluster, None, &mut machine).await;
                 }
                 BootstrapStep::Initialize { cluster, members } => {
-                    let cluster = cluster.unwrap_or_else(|| self.config.identity.new_cluster());
+                    let founded = self.config.identity.found_cluster(cluster);
+                    let cluster = founded.map_err(QuorumError::Bind)?;
                     let raft = self.start_raft(cluster, None, &mut machine).await?;
                     let members = members.into_iter().map(|(node, initial_voter)| {
                         let member = raft_member(initial_voter.directory, initial_voter.address);
@@ -631,6 +651,20 @@ impl QuorumStartup {
                     return Ok(raft);
                 }
             }
+        }
+    }
+
+    /// Fails unless a single node without metadata may create a quorum. It may do so on new
+    /// directories, and after its own first start was interrupted (invariant Q5).
+    fn refuse_second_history(&self) -> Result<(), QuorumError> {
+        let identity = &self.config.identity;
+        let dir = self.config.log_dir.clone();
+        if self.must_join {
+            Err(QuorumError::MetadataLost { dir })
+        } else if identity.cluster().is_some() && !identity.is_founder() {
+            Err(QuorumError::FoundedElsewhere { dir })
+        } else {
+            Ok(())
         }
     }
 
@@ -658,10 +692,8 @@ impl QuorumStartup {
         (responses, self.postpone_if_ambiguous(step).await)
     }
 
-    /// Whether this node is configured to run alone: it has no `--join`, and `--peers` has at most
-    /// one entry.
     fn is_standalone(&self) -> bool {
-        self.seeds.is_empty() && self.peer_poller.peers.len() < 2
+        is_standalone(&self.seeds, &self.peer_poller.peers)
     }
 
     /// Waits until a leader of this node's own cluster answers at the addresses of `--join`.
@@ -775,6 +807,12 @@ impl QuorumStartup {
         self.raft = Some(raft.clone());
         Ok(raft)
     }
+}
+
+/// Whether a node is configured to run alone: it has no `--join`, and `--peers` has at most one
+/// entry.
+pub fn is_standalone(join: &[Peer], peers: &[Peer]) -> bool {
+    join.is_empty() && peers.len() < 2
 }
 
 /// Tells the operator how to go on while no leader calls a node that has lost its metadata.

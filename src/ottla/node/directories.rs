@@ -4,14 +4,18 @@
 //!   serves anything.
 //! - One data directory, by default the first, also holds the quorum's log. It is called the
 //!   *metadata directory*. Its `meta.properties` records that the quorum's log exists.
+//! - A single node refuses to choose between two quorum logs, because the wrong one would set its
+//!   partitions aside.
 //! - The quorum normally identifies a voter by the id of that node's metadata directory.
 
 use std::error::Error;
 use std::hash::Hasher as _;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ottla_quorum::{ClusterIdentity, QuorumLog};
+use ottla_quorum::{ClusterIdentity, QuorumError, QuorumLog, is_standalone};
+use ottla_raft::Raft;
 use ottla_storage::LogId;
 use ottla_storage::fs::Fs;
 use ottla_storage::log_dir::{self, LogDir, LogDirOptions, Tuning};
@@ -19,8 +23,9 @@ use ottla_storage::meta_properties::MetaProperties;
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use uuid::Uuid;
 
-use super::StartError;
-use super::identity::OWN_ADDRESSES_PROPERTY;
+use super::identity::{OWN_ADDRESSES_PROPERTY, has_other_members};
+use super::quorum::RAFT_DIR_NAME;
+use super::{Disks, StartError};
 use crate::clock;
 use crate::config::NodeConfig;
 use crate::metadata::BrokerEpoch;
@@ -28,6 +33,9 @@ use crate::replica::replicas::ReplicaMap;
 
 /// The `meta.properties` key that marks the directory holding the quorum's log.
 pub(crate) const QUORUM_LOG_KEY: &str = "ottla.quorum.log";
+/// The `meta.properties` key that marks the directory in which the cluster was created. It is
+/// written together with the cluster id.
+const QUORUM_FOUNDER_KEY: &str = "ottla.quorum.founder";
 /// The `meta.properties` key for the UUID that identifies this node as a Raft voter. Without this
 /// key, the directory's id is used.
 pub(crate) const QUORUM_VOTER_KEY: &str = "ottla.quorum.voter";
@@ -83,12 +91,18 @@ pub(super) struct Directories {
 impl Directories {
     pub(super) fn open(
         config: &NodeConfig,
-        fs: &Arc<dyn Fs>,
+        disks: &Disks,
         replica_map: &Arc<ReplicaMap>,
     ) -> Result<Self, StartError> {
+        let fs = &disks.storage;
         let paths = &config.storage.dirs;
         let metadata_index = metadata_dir_index(config)?;
         survey_dirs(config, &**fs)?;
+        if is_standalone(&config.membership.join, &config.peers)
+            && !has_other_members(config, &**fs)
+        {
+            refuse_two_quorum_logs(paths, &*disks.raft)?;
+        }
         super::mistyped::refuse_mistyped_data_dirs(config, &**fs)?;
         let start = |path: &PathBuf| {
             let node_id = config.node_id.get();
@@ -253,6 +267,33 @@ pub(crate) fn survey_dirs(config: &NodeConfig, fs: &dyn Fs) -> Result<Option<Str
     Ok(first.map(|(_, cluster)| cluster))
 }
 
+/// Fails if two directories hold a quorum's log. The files count, and not the notes in
+/// `meta.properties`, so that an operator can choose by moving one log away.
+fn refuse_two_quorum_logs(dirs: &[PathBuf], fs: &dyn ottla_raft::fs::Fs) -> Result<(), StartError> {
+    let mut first: Option<&PathBuf> = None;
+    for dir in dirs {
+        let log_dir = dir.join(RAFT_DIR_NAME);
+        let has_log = Raft::has_log(fs, &log_dir).map_err(|source| QuorumError::Look {
+            dir: log_dir,
+            source,
+        })?;
+        if !has_log {
+            continue;
+        }
+        let first = *first.get_or_insert(dir);
+        if !is_same_directory(first, dir) {
+            let dirs = [first.clone(), dir.clone()];
+            return Err(StartError::TwoQuorumLogs { dirs });
+        }
+    }
+    Ok(())
+}
+
+fn is_same_directory(one: &Path, other: &Path) -> bool {
+    let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    one == other || inode(one).is_some_and(|it| Some(it) == inode(other))
+}
+
 /// Turns a lock error into `SameDirectory` if this node has already opened the locked directory
 /// under another path.
 fn explain_lock_error(error: log_dir::StartError, started: &[Arc<LogDir>]) -> StartError {
@@ -306,17 +347,29 @@ impl ClusterIdentity for DiskIdentity {
         self.cluster
     }
 
-    fn new_cluster(&self) -> Uuid {
-        let cluster = self.configured_cluster.unwrap_or_else(random_cluster_id);
+    fn found_cluster(&self, chosen: Option<Uuid>) -> Result<Uuid, Box<dyn Error + Send + Sync>> {
+        if let Some(cluster) = self.cluster {
+            return Ok(cluster);
+        }
+        let cluster = chosen
+            .or(self.configured_cluster)
+            .unwrap_or_else(random_cluster_id);
+        let id = format_cluster_id(cluster);
         let dir = self.metadata_dir.path();
         tracing::info!(
-            cluster = %format_cluster_id(cluster),
+            cluster = %id,
             dir = %std::path::absolute(dir).as_deref().unwrap_or(dir).display(),
             "creating a new cluster, because the data directory holds none. If you expected \
              existing topics, stop the node, and check --data (log.dirs) and that its disk is \
              mounted"
         );
-        cluster
+        self.metadata_dir
+            .bind_with_notes(&id, &[(QUORUM_FOUNDER_KEY, "true")])?;
+        Ok(cluster)
+    }
+
+    fn is_founder(&self) -> bool {
+        self.metadata_dir.note(QUORUM_FOUNDER_KEY).is_some()
     }
 
     fn bind(&self, cluster: Uuid) -> Result<(), Box<dyn Error + Send + Sync>> {

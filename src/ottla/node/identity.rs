@@ -98,6 +98,11 @@ pub(crate) fn stored_node_id(config: &NodeConfig, fs: &dyn Fs) -> Option<BrokerI
     BrokerId::from_wire(dirs.find_map(|dir| LogDir::peek(fs, dir)?.node_id)?)
 }
 
+/// Whether this node had other members in its quorum at its last run, and listens for them again.
+pub(super) fn has_other_members(config: &NodeConfig, fs: &dyn Fs) -> bool {
+    config.is_clustered() && stored_addresses(config, fs).is_some()
+}
+
 fn stored_addresses(config: &NodeConfig, fs: &dyn Fs) -> Option<[String; 3]> {
     let stored = LogDir::peek(fs, &config.metadata_dir)?
         .other

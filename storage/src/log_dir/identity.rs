@@ -182,6 +182,19 @@ impl LogDir {
     /// [`IdentityError::ForeignCluster`] if the directory belongs to another cluster, or
     /// `IdentityError::Io` if the write fails.
     pub fn bind_to_cluster(&self, cluster_id: &str) -> Result<(), IdentityError> {
+        self.bind_with_notes(cluster_id, &[])
+    }
+
+    /// Like [`LogDir::bind_to_cluster`], but stores extra keys in the same write as the id. A
+    /// directory that has the id already does not get them.
+    ///
+    /// # Errors
+    /// See [`LogDir::bind_to_cluster`].
+    pub fn bind_with_notes(
+        &self,
+        cluster_id: &str,
+        notes: &[(&str, &str)],
+    ) -> Result<(), IdentityError> {
         let path = self.directory.path.clone();
         let mut properties = self.identity.lock();
         match &properties.cluster_id {
@@ -197,6 +210,9 @@ impl LogDir {
             }
             None => self.update_properties(&mut properties, |bound| {
                 bound.cluster_id = Some(cluster_id.to_owned());
+                for (key, value) in notes {
+                    bound.other.insert((*key).to_owned(), (*value).to_owned());
+                }
             }),
         }
     }

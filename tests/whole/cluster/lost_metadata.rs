@@ -1,4 +1,4 @@
-//! Invariant Q5: a node that has partitions but has lost its metadata never begins a new history.
+//! Invariant Q5: a node that lacks its metadata never begins a new history.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla_jepsen::launch::NodeCommand;
 
 use crate::lab::run::ottla;
-use crate::lab::{IDS, Lab, OTTLA, assert_says, at, copy_directory, named};
+use crate::lab::{IDS, Lab, OTTLA, assert_says, at, copy_directory, free_addresses, named};
 use crate::node::refused_starts::start;
 use crate::repair::{create, until_in_sync};
 
@@ -83,6 +83,96 @@ fn a_single_node_without_its_first_disk_exits_and_changes_nothing() {
         assert!(contents(&lab.data(1)) == before, "it has changed a file");
     }
     lab.start_all();
+    assert_has_record(&lab);
+}
+
+/// A stopped single node with one record, whose second directory has no partitions.
+fn with_unused_second_disk() -> (Lab, PathBuf) {
+    let mut lab = Lab::alone();
+    let second = lab.path("second");
+    let name = second.to_str().unwrap();
+    let cordon = format!("cordoned.log.dirs={name}");
+    lab.commands[0] = lab
+        .command(1, "")
+        .arguments(["--data", name, "-c", &cordon]);
+    lab.start_all();
+    create(&lab, &[1], &[]);
+    lab.run("produce t", "paid\n");
+    lab.stop(1);
+    (lab, second)
+}
+
+/// Regression: the node was healthy and empty, and its second quorum log later displaced the logs
+/// that had moved to that disk.
+#[test]
+fn a_single_node_on_its_unused_second_disk_exits_and_changes_nothing() {
+    let (mut lab, second) = with_unused_second_disk();
+    let before = contents(&second);
+    for _ in 0..2 {
+        start(&second, &["--http", "off"])
+            .assert_failed(&["belongs to a cluster", "first in --data"]);
+        assert!(contents(&second) == before, "it has changed a file");
+    }
+    lab.start_all();
+    assert_has_record(&lab);
+}
+
+/// A node that waits for its peers leaves an empty quorum log behind.
+#[test]
+fn a_single_node_does_not_fill_an_empty_quorum_log_of_an_existing_cluster() {
+    let (_lab, second) = with_unused_second_disk();
+    let waiting = NodeCommand::new(OTTLA)
+        .arguments(["node", "start", "--data", second.to_str().unwrap()])
+        .arguments(["--listen", "127.0.0.1:0", "--http", "off", "--id", "1"])
+        .arguments(["--peers", &named(&free_addresses())])
+        .spawn()
+        .unwrap();
+    assert_says(&waiting, &["waiting for node 2"]);
+    waiting.kill().unwrap();
+    assert!(second.join("raft").exists());
+    let alone = start(&second, &["--http", "off"]);
+    assert_eq!(alone.code(), 1);
+    assert!(alone.stderr().contains("belongs to a cluster"));
+}
+
+/// The steps of "When two directories hold metadata" in docs/cluster.md.
+#[test]
+fn a_single_node_with_two_quorum_logs_exits_until_one_is_moved_away() {
+    let (mut lab, second) = with_unused_second_disk();
+    let first = lab.data(1);
+    let name = |dir: &Path| dir.to_str().unwrap().to_owned();
+    let start_on =
+        |one: &Path, other: &Path| start(one, &["--http", "off", "--data", &name(other)]);
+    ottla(&["quorum", "recover", "--yes", "--data", &name(&second)]).succeeded();
+    let before = [contents(&first), contents(&second)];
+    for (one, other) in [(&first, &second), (&second, &first)] {
+        start_on(one, other).assert_failed(&[&name(one), &name(other), "`raft` out of"]);
+    }
+    assert!([contents(&first), contents(&second)] == before);
+
+    // One directory under two names has only one log, which must stay.
+    let link = lab.path("link");
+    std::os::unix::fs::symlink(&first, &link).unwrap();
+    start_on(&first, &link).assert_failed(&["the same directory"]);
+
+    fs::rename(second.join("raft"), lab.path("raft-of-second")).unwrap();
+    lab.start_all();
+    assert_has_record(&lab);
+}
+
+/// The start fails after it has stored the cluster id, because it cannot create the quorum's log.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
+fn a_single_node_completes_its_interrupted_first_start() {
+    let mut lab = Lab::alone().with_machines();
+    fs::create_dir(lab.data(1)).unwrap();
+    lab.set_machine(1, "read-only", 1);
+    let line = "node start --data data-1 --listen 127.0.0.1:0 --http off";
+    assert_eq!(lab.run_on_machine(1, line).code(), 1);
+    let properties = fs::read_to_string(lab.data(1).join("meta.properties")).unwrap();
+    assert!(properties.contains("cluster.id="), "{properties}");
+    lab.start_all();
+    lab.run("produce t", "paid\n");
     assert_has_record(&lab);
 }
 
@@ -163,5 +253,11 @@ fn one_node_without_its_first_disk_joins_the_others() {
     set_disks(&mut lab, 1, &[]);
     lab.start_all();
     until_in_sync(&lab, &IDS);
+    assert_has_record(&lab);
+
+    // Both directories now have a quorum's log, and the leader brings either one up to date.
+    lab.stop(1);
+    list_both_disks(&mut lab, 1);
+    lab.start_all();
     assert_has_record(&lab);
 }

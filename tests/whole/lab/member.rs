@@ -58,8 +58,13 @@ impl ClusterIdentity for Disk {
         Some(text.parse().unwrap())
     }
 
-    fn new_cluster(&self) -> Uuid {
-        Uuid::new_v4()
+    fn found_cluster(&self, chosen: Option<Uuid>) -> Result<Uuid, Box<dyn Error + Send + Sync>> {
+        std::fs::write(self.0.join("founder"), "")?;
+        Ok(chosen.unwrap_or_else(Uuid::new_v4))
+    }
+
+    fn is_founder(&self) -> bool {
+        self.0.join("founder").exists()
     }
 
     fn bind(&self, cluster: Uuid) -> Result<(), Box<dyn Error + Send + Sync>> {
