@@ -66,12 +66,14 @@ mod stray;
 mod surveyor;
 pub(crate) mod systemd;
 mod trimming;
+pub(crate) mod unmounted;
 
 use broker_calls::BrokerCallService;
 use data_plane::DataPlane;
 use directories::Directories;
 use quorum::{QuorumThread, broker_registration_command};
 use systemd::SystemdNotifier;
+pub use unmounted::NotMounted;
 
 /// How long a stopping node tries to transfer the leadership of its partitions to other brokers.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -161,6 +163,9 @@ pub enum StartError {
         /// The two directories.
         dirs: [PathBuf; 2],
     },
+    /// A new cluster would lie beneath a missing mount.
+    #[error(transparent)]
+    NotMounted(#[from] NotMounted),
     /// A data directory holds a malformed cluster id.
     #[error(
         "the cluster id {id:?} of {dir} is not 22 characters of base64: restore meta.properties"

@@ -228,8 +228,8 @@ pub enum QuorumError {
     /// The quorum listener failed to start.
     #[error("cannot start the quorum listener: {0}")]
     Listen(#[from] ottla_net::StartError),
-    /// The node's identity could not be stored: the disk belongs to another cluster, or a write
-    /// failed.
+    /// The node's identity could not be stored: the disk belongs to another cluster or is not
+    /// mounted, or a write failed.
     #[error("{0}")]
     Bind(#[source] Box<dyn Error + Send + Sync>),
     /// The Raft node failed to start.

@@ -15,3 +15,4 @@ pub(crate) mod refused_starts;
 mod replaced_disk;
 mod settings;
 mod systemd;
+mod unmounted;

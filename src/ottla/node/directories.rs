@@ -25,6 +25,7 @@ use uuid::Uuid;
 
 use super::identity::{OWN_ADDRESSES_PROPERTY, has_other_members};
 use super::quorum::RAFT_DIR_NAME;
+use super::unmounted::refuse_unmounted_dirs;
 use super::{Disks, StartError};
 use crate::clock;
 use crate::config::NodeConfig;
@@ -97,10 +98,14 @@ impl Directories {
         let fs = &disks.storage;
         let paths = &config.storage.dirs;
         let metadata_index = metadata_dir_index(config)?;
-        survey_dirs(config, &**fs)?;
-        if is_standalone(&config.membership.join, &config.peers)
-            && !has_other_members(config, &**fs)
-        {
+        let cluster = survey_dirs(config, &**fs)?;
+        let is_alone = is_standalone(&config.membership.join, &config.peers);
+        if is_alone && cluster.is_none() {
+            // A single node is sure to create a cluster, so it can refuse before it leaves files
+            // beneath the mount.
+            refuse_unmounted_dirs(paths)?;
+        }
+        if is_alone && !has_other_members(config, &**fs) {
             refuse_two_quorum_logs(paths, &*disks.raft)?;
         }
         super::mistyped::refuse_mistyped_data_dirs(config, &**fs)?;
@@ -351,6 +356,8 @@ impl ClusterIdentity for DiskIdentity {
         if let Some(cluster) = self.cluster {
             return Ok(cluster);
         }
+        let paths: Vec<_> = self.dirs.iter().map(|it| it.path().to_owned()).collect();
+        refuse_unmounted_dirs(&paths)?;
         let cluster = chosen
             .or(self.configured_cluster)
             .unwrap_or_else(random_cluster_id);

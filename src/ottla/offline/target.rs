@@ -8,11 +8,12 @@ mod judge;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, anyhow};
 use ottla_client::offline::import::Finding;
+use ottla_platform::mounts::resolve;
 use ottla_quorum::IMPORTED_METADATA_FILE;
 use ottla_storage::DirectoryId;
 use ottla_storage::fs::{Fs, StdFs, replace};
@@ -29,6 +30,7 @@ use crate::node::directories::{
     QUORUM_INCARNATION_KEY, QUORUM_VOTER_KEY, UnfinishedOperationFlag, format_cluster_id,
     metadata_dir_index,
 };
+use crate::node::unmounted::refuse_unmounted_dirs;
 use judge::{Leftovers, Mark, is_content};
 
 /// A line for the journal of the data directory at this position.
@@ -54,9 +56,10 @@ pub(crate) struct TargetDir {
 }
 
 impl Target {
-    /// Checks that the node's data directories are empty, and lie outside of the `sources`. It
-    /// writes nothing.
+    /// Checks that the node's data directories are empty, on mounted disks, and outside of the
+    /// `sources`. It writes nothing.
     pub(crate) fn check(config: &NodeConfig, sources: &[PathBuf]) -> Result<Self> {
+        refuse_unmounted_dirs(&config.storage.dirs)?;
         let mut taken = Vec::new();
         for path in sources {
             taken.push(path.canonicalize()?);
@@ -247,22 +250,6 @@ pub(crate) fn explain(error: anyhow::Error, verb: &str) -> anyhow::Error {
         "nothing was {verb}, because the disk is full. Free as much space as --dry-run shows, and \
          repeat the command"
     ))
-}
-
-/// The absolute path without symbolic links, of a directory that need not exist.
-fn resolve(path: &Path) -> io::Result<PathBuf> {
-    let mut resolved = PathBuf::new();
-    for part in std::path::absolute(path)?.components() {
-        if part == Component::ParentDir {
-            resolved.pop();
-        } else {
-            resolved.push(part);
-        }
-        if resolved.is_symlink() {
-            resolved = resolved.canonicalize()?;
-        }
-    }
-    Ok(resolved)
 }
 
 fn mark(dir: &Path) -> Mark {

@@ -2,6 +2,7 @@
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -47,6 +48,20 @@ int futimens(int fd, const struct timespec times[2]) {
         return syscall(SYS_utimensat, fd, NULL, times, 0);
     errno = EPERM;
     return -1;
+}
+
+// The machine's /etc/fstab is a file beside the dials.
+int open64(const char *path, int flags, ...) {
+    char fstab[4096];
+    va_list rest;
+    va_start(rest, flags);
+    mode_t mode = flags & O_CREAT ? va_arg(rest, mode_t) : 0;
+    va_end(rest);
+    if (!strcmp(path, "/etc/fstab")) {
+        snprintf(fstab, sizeof fstab, "%s.fstab", getenv("LAB_MACHINE"));
+        path = fstab;
+    }
+    return syscall(SYS_openat, AT_FDCWD, path, flags, mode);
 }
 
 int mkdir(const char *path, mode_t mode) {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::symlink;
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -49,6 +50,12 @@ impl Lab {
             .args(["-shared", "-fPIC", "-o", name, "library.c"])
             .current_dir(self.path(""));
         assert!(compiler.status().unwrap().success());
+    }
+
+    /// Lists `point` in the `/etc/fstab` of a node's machine. Nothing is mounted there.
+    pub(crate) fn list_in_fstab(&self, id: i32, point: &Path) {
+        let line = format!("/dev/sdb {} ext4 nofail 0 2\n", point.display());
+        fs::write(self.data(id).with_added_extension("fstab"), line).unwrap();
     }
 
     /// `dial` is `days-ahead`, `sync-ms`, `hangs`, `read-only` or `foreign-files`.
