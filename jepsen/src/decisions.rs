@@ -34,7 +34,11 @@ pub(crate) fn check(
         let next = image.apply(&single).image;
         let delta = MetadataDelta::between(&image, &next);
         for ((topic, index), change) in &delta.partitions {
-            let is_change = !is_election(record) && !matches!(record, Record::Handover { .. });
+            let is_change = !is_election(record)
+                && !matches!(
+                    record,
+                    Record::OutsiderElection { .. } | Record::Handover { .. }
+                );
             let Some(old) = change.old.as_ref().filter(|_| is_change) else {
                 continue;
             };
@@ -262,6 +266,7 @@ mod tests {
             partition_epoch: PartitionEpoch::from_wire(epochs.1).unwrap(),
             recovery_state: RecoveryState::Recovered,
             unclean_epoch: None,
+            outsider_epoch: None,
             is_handing_over: false,
         }
     }

@@ -22,6 +22,7 @@ use ottla_metadata::{
 };
 use ottla_replica::request::Refusal;
 use ottla_replica::{PartitionChange, ReplicaKey, Replicas};
+use ottla_storage::LeaderEpoch;
 use ottla_telemetry::steps;
 
 use super::{Broker, cordon, periodic_work};
@@ -270,11 +271,27 @@ fn delete_replicas(here: Here<'_>, delta: &MetadataDelta, image: &MetadataImage)
             });
         }
     }
+    let missed_election = |key: ReplicaKey| {
+        let change = delta.partitions.get(&(key.topic, key.partition))?;
+        missed_outsider_election(here.id, change.old.as_ref()?, &change.new)
+    };
     for (keys, refusal) in [(gone, Refusal::Gone), (moved, Refusal::NotLeader)] {
         if !keys.is_empty() {
-            here.replicas.delete(&keys, refusal);
+            here.replicas.delete(&keys, refusal, missed_election);
         }
     }
+}
+
+/// The epoch of the partition's last outsider election, unless the replica of `me` has been in sync
+/// since then. One delta can contain both the election and the replica's removal.
+fn missed_outsider_election(
+    me: BrokerId,
+    old: &PartitionImage,
+    new: &PartitionImage,
+) -> Option<LeaderEpoch> {
+    let was_member = old.isr.contains(&me) || old.elr.contains(&me);
+    let has_followed = was_member && old.outsider_epoch == new.outsider_epoch;
+    new.outsider_epoch.filter(|_| !has_followed)
 }
 
 /// A cache of effective topic configurations, shared by partitions that have the same settings.

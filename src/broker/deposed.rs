@@ -161,6 +161,7 @@ mod tests {
                 partition_epoch: PartitionEpoch::ZERO,
                 recovery_state: RecoveryState::Recovered,
                 unclean_epoch: None,
+                outsider_epoch: None,
                 is_handing_over: false,
             };
             let found = has_successor(&partition, id(1), |it| it != id(3));

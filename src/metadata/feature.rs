@@ -154,6 +154,9 @@ features! {
     /// ACLs can match the groups in a token, and every node can judge a forwarded request by them.
     /// People can sign in through an identity provider.
     Groups: 28, "groups in ACLs and the company's login", blocked by [AclGroups], loses [];
+    /// The metadata track each partition's last election from outside the ISR and the ELR. A
+    /// replica sets aside the records that it removes after such an election.
+    OutsiderElections: 29, "keeping the records that an election has left out", blocked by [], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several usages block a downgrade, the one
@@ -357,6 +360,7 @@ mod tests {
                 (Feature::SpreadVotes, 27),
                 (Feature::Healing, 27),
                 (Feature::Groups, 28),
+                (Feature::OutsiderElections, 29),
             ]
         );
         for (feature, constant, level) in released {

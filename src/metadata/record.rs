@@ -272,6 +272,15 @@ pub enum Record {
     /// Sets the state that this cluster keeps because other clusters may mirror it. Added in format
     /// version 20.
     Site(Box<Site>),
+    /// Records that a partition's new leader was in neither the ISR nor the ELR. Unlike
+    /// `UncleanElection`, it permits no replica to truncate committed records. Added in format
+    /// version 29.
+    OutsiderElection {
+        topic: [u8; 16],
+        partition: i32,
+        /// The leader epoch that the election began.
+        leader_epoch: i32,
+    },
 }
 
 /// A transaction marker that could not be written, because its topic was deleted.
@@ -352,6 +361,8 @@ const SYNCS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("syncs of coor
 const MIRROR_HISTORIES_UNSUPPORTED_ERROR: EncodeError =
     EncodeError::Unknown("histories of mirrors");
 const LEADER_HANDOVERS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("handovers");
+const OUTSIDER_ELECTIONS_UNSUPPORTED_ERROR: EncodeError =
+    EncodeError::Unknown("records of outsider elections");
 const STANDBYS_UNSUPPORTED_ERROR: EncodeError = EncodeError::Unknown("standbys");
 const OBJECT_STORE_HISTORY_UNSUPPORTED_ERROR: EncodeError =
     EncodeError::Unknown("stamps of the object store");
@@ -463,6 +474,10 @@ pub(super) fn check_format_supports_records(
     if !Feature::SpreadVotes.exists_at(level) && records.iter().any(is_pin) {
         return Err(PINS_UNSUPPORTED_ERROR);
     }
+    let is_outsider = |it: &Record| matches!(it, Record::OutsiderElection { .. });
+    if !Feature::OutsiderElections.exists_at(level) && records.iter().any(is_outsider) {
+        return Err(OUTSIDER_ELECTIONS_UNSUPPORTED_ERROR);
+    }
     Ok(())
 }
 
@@ -539,9 +554,9 @@ pub struct BrokerChange {
     pub directories: Option<Vec<[u8; 16]>>,
 }
 
-/// The state of a partition. Two facts are stored in separate records: the epoch of the last
-/// unclean election (`Record::UncleanElection`), and whether the leader is asked to hand over its
-/// leadership (`Record::Handover`).
+/// The state of a partition. Separate records store the epochs of the last unclean election
+/// (`Record::UncleanElection`) and of the last outsider election (`Record::OutsiderElection`), and
+/// whether the leader is asked to hand over its leadership (`Record::Handover`).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct PartitionState {
     /// The broker ids of the replicas. The first one is the preferred leader.

@@ -289,6 +289,7 @@ fn sorted_facts(image: &MetadataImage) -> Result<(Vec<Record>, Vec<Record>)> {
             | Record::Condition(_)
             | Record::StoreHistory(_)
             | Record::UncleanElection { .. }
+            | Record::OutsiderElection { .. }
             | Record::Handover { .. }
             | Record::RemoteStore(_)
             | Record::RemoteLog { .. }

@@ -31,7 +31,7 @@ use super::core::effect::{
     RequestOutcome, RequestTicket,
 };
 use super::core::first_batch::FirstBatchCheck;
-use super::core::judge::WholeLogRemoval;
+use super::core::judge::{WholeLogFacts, WholeLogRemoval};
 use super::core::partition::{Partition, RoleState};
 use super::core::policy::WriteOrigin;
 use super::directories::Directories;
@@ -400,8 +400,9 @@ impl Driver {
             Event::Unflushed(to) => _ = to.send(self.unflushed_offsets()),
             Event::Offline => self.stop_replica(now, effect::Event::Offline, LogActionOnStop::Keep),
             Event::Evict(eviction, refusal) => {
+                // The facts decide only how a log is removed, and not whether.
                 let action = eviction
-                    .decide_handling()
+                    .decide_handling(WholeLogFacts::default())
                     .map_or(LogActionOnStop::Keep, |_| LogActionOnStop::Evict(eviction));
                 self.stop_replica(now, effect::Event::Stop(refusal), action);
                 if let Some(replica) = self.replica.upgrade() {

@@ -20,7 +20,7 @@ use ottla_platform::sync::Mutex;
 use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::log::LogConfig;
 use ottla_storage::log_dir::{LogDir, LogStatus};
-use ottla_storage::{Clock, DirectoryEvent, DirectoryId, LogEvent, LogEvents};
+use ottla_storage::{Clock, DirectoryEvent, DirectoryId, LeaderEpoch, LogEvent, LogEvents};
 use ottla_telemetry::counters::Counters;
 use tokio::sync::Notify;
 
@@ -413,6 +413,7 @@ impl Replicas {
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,
             unclean_epoch: partition.unclean_epoch,
+            outsider_epoch: partition.outsider_epoch,
             is_recovering: partition.recovery_state == RecoveryState::Recovering,
             is_replaced: is_replaced(partition, self.me),
             membership: isr_membership(partition, self.me),
@@ -473,14 +474,24 @@ impl Replicas {
 
     /// Removes replicas and their logs. Further requests get `refusal`, which says whether the
     /// topic was deleted or the partition has moved.
-    pub fn delete(&self, keys: &[ReplicaKey], refusal: Refusal) {
-        let eviction = match refusal {
-            Refusal::Gone => WholeLogRemoval::TopicDeleted { is_kept: false },
-            _ => WholeLogRemoval::Reassigned,
-        };
+    ///
+    /// For a partition that has moved, `missed_election` returns the epoch of an outsider election
+    /// since which the replica has not been in sync.
+    pub fn delete(
+        &self,
+        keys: &[ReplicaKey],
+        refusal: Refusal,
+        missed_election: impl Fn(ReplicaKey) -> Option<LeaderEpoch>,
+    ) {
         let mut gone = Vec::new();
         self.update_replica_map(|map| gone.extend(keys.iter().filter_map(|key| map.remove(key))));
         for replica in &gone {
+            let eviction = match refusal {
+                Refusal::Gone => WholeLogRemoval::TopicDeleted { is_kept: false },
+                _ => WholeLogRemoval::Reassigned {
+                    outsider_epoch: missed_election(replica.key()),
+                },
+            };
             self.send_to_fetchers(FetchOrder::Stop(replica.key()));
             replica.evict(eviction, refusal);
         }
@@ -565,15 +576,19 @@ impl Replicas {
         }
         let known = replica_key(key)
             .and_then(|it| image.existing_or_kept(it.topic)?.partition(it.partition));
+        let outsider_epoch = known.and_then(|it| it.outsider_epoch);
         let Some(named) = known.and_then(|it| it.directory_of(self.me)) else {
-            return Some(WholeLogRemoval::Stray);
+            return Some(WholeLogRemoval::Stray { outsider_epoch });
         };
         let other = self
             .directories
             .find_by_id(named)
             .filter(|_| named != dir.id())?;
         let is_twin = other.log(key)? == *state && !state.is_dirty;
-        Some(WholeLogRemoval::Superseded { is_twin })
+        Some(WholeLogRemoval::Superseded {
+            is_twin,
+            outsider_epoch,
+        })
     }
 
     /// The replicas that have stopped because their logs break an invariant, each with a sentence

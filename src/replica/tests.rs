@@ -263,6 +263,7 @@ impl TestBroker {
             partition_epoch: PartitionEpoch::ZERO,
             recovery_state: RecoveryState::Recovered,
             unclean_epoch: None,
+            outsider_epoch: None,
             is_handing_over: self.is_handing_over,
         }
     }
@@ -964,7 +965,9 @@ fn a_deleted_partition_refuses_requests_and_its_log_is_removed() {
     let world = TestBroker::with_open_log(&[]);
     world.produce(Acks::All, LONG_TIMEOUT);
     let replica = world.replica();
-    world.replicas.delete(&[replica_key()], Refusal::Gone);
+    world
+        .replicas
+        .delete(&[replica_key()], Refusal::Gone, |_| None);
     assert!(
         world
             .replicas
@@ -981,7 +984,9 @@ fn deleting_a_partition_during_log_creation_leaves_no_log() {
     let world = TestBroker::new(&[]);
     let part = world.produce(Acks::All, LONG_TIMEOUT);
     let replica = world.replica();
-    world.replicas.delete(&[replica_key()], Refusal::Gone);
+    world
+        .replicas
+        .delete(&[replica_key()], Refusal::Gone, |_| None);
     world.run_io();
     world.run_io();
     assert_eq!(

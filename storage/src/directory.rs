@@ -30,6 +30,7 @@ use crate::segment::open_files::OpenFiles;
 use crate::time::MonoMillis;
 use crate::write_ahead::{self, WriteAhead};
 
+pub(crate) mod aside_notes;
 pub(crate) mod ballast;
 pub(crate) mod cheap_rolls;
 pub(crate) mod doubts;
@@ -149,6 +150,7 @@ pub(crate) struct Directory {
     /// The logs that the node no longer uses but keeps on disk. Each entry has the log's key and
     /// the name of its `-stray` subdirectory.
     pub(crate) strays: Mutex<std::collections::BTreeSet<(LogKey, String)>>,
+    pub(crate) aside_notes: Mutex<std::collections::BTreeSet<aside_notes::AsideNote>>,
     pub(crate) checksums: Checksums,
     pub(crate) roll_write_policy: Arc<cheap_rolls::SegmentRollWritePolicy>,
     pub(crate) open_files: Arc<OpenFiles>,
@@ -186,6 +188,7 @@ impl Directory {
         Self {
             doubts: Arc::new(doubts::LogsInDoubt::new(Arc::clone(&args.fs), &args.path)),
             strays: Mutex::default(),
+            aside_notes: Mutex::default(),
             checksums: Checksums::new(Arc::clone(&args.fs), &args.path),
             roll_write_policy: Arc::default(),
             path: args.path,

@@ -41,6 +41,7 @@ use crate::recovery::OpenError;
 use crate::segment::FileKind;
 use crate::write_ahead;
 
+mod aside_notes;
 mod future;
 mod identity;
 pub(crate) mod names;
@@ -61,7 +62,9 @@ mod worker;
 #[cfg(test)]
 mod tests;
 
+pub use crate::directory::aside_notes::NotedOffsets;
 pub use crate::segment::open_files::SegmentFiles;
+pub use aside_notes::NotedRecords;
 pub use future::{FutureLog, MoveError, Pace};
 pub use identity::IdentityError;
 pub use remove::RemoveError;

@@ -420,9 +420,17 @@ impl<'a> PartitionUpdate<'a> {
         let handover = (is_requested != stays_requested).then_some(is_requested);
         let is_unclean =
             is_new_leader && self.has_given_up_records && self.eligibility.supports_log_reports();
+        let is_outsider = |id: BrokerId| {
+            self.unclean.contains(&id) || !(old.isr.contains(&id) || old.elr.contains(&id))
+        };
+        let is_outsider_election = is_new_leader
+            && self.leader.is_some_and(is_outsider)
+            && self.recovery_state == RecoveryState::Recovering
+            && self.eligibility.image.supports(Feature::OutsiderElections);
         (is_different || handover.is_some()).then_some(PartitionRecords {
             change,
             is_unclean,
+            is_outsider_election,
             handover,
         })
     }

@@ -401,14 +401,8 @@ fn forced_election_records(
 ) -> Option<(Vec<Record>, LeaderEpoch)> {
     let mut update = PartitionUpdate::with_topic_settings(settings, image, topic, partition);
     update.force_leader(leader);
-    let change = update.build_records(topic.id(), index)?.change;
-    let epoch = LeaderEpoch::from_wire(change.leader_epoch)?;
-    let election = Record::UncleanElection {
-        topic: change.topic,
-        partition: change.partition,
-        leader_epoch: change.leader_epoch,
-    };
-    let mut records = vec![Record::PartitionChange(change)];
-    records.extend(is_chosen.then_some(election));
-    Some((records, epoch))
+    let mut records = update.build_records(topic.id(), index)?;
+    records.is_unclean = is_chosen;
+    let epoch = LeaderEpoch::from_wire(records.change.leader_epoch)?;
+    Some((records.into_iter().collect(), epoch))
 }

@@ -70,7 +70,8 @@ fn must_share_raft_entry(first: &Record, record: &Record) -> bool {
         | (
             Record::MirroredTopic { topic: id, .. },
             Record::PartitionChange(PartitionChange { topic, .. })
-            | Record::UncleanElection { topic, .. },
+            | Record::UncleanElection { topic, .. }
+            | Record::OutsiderElection { topic, .. },
         ) => id == topic,
         (
             Record::Topic { id, .. } | Record::TopicDeletion { id, .. },
@@ -93,9 +94,15 @@ fn must_share_raft_entry(first: &Record, record: &Record) -> bool {
         }
         // A partition change must be committed together with these records:
         // - `UncleanElection`, because without it a follower would refuse to follow the new leader.
+        // - `OutsiderElection`, because without it a follower would delete what it must keep.
         // - `Handover`, which asks the leader to step down, because it is valid for only one
         //   partition epoch.
-        (Record::PartitionChange(_), Record::UncleanElection { .. } | Record::Handover { .. })
+        (
+            Record::PartitionChange(_),
+            Record::UncleanElection { .. }
+            | Record::OutsiderElection { .. }
+            | Record::Handover { .. },
+        )
         | (
             Record::Mirror { .. },
             Record::Acl { .. }
@@ -185,6 +192,7 @@ pub(super) fn estimated_size(record: &Record) -> usize {
         | Record::TopicPurge { .. }
         | Record::ProducerIds { .. }
         | Record::UncleanElection { .. }
+        | Record::OutsiderElection { .. }
         | Record::Handover { .. } => 0,
     };
     FIXED_RECORD_SIZE + variable

@@ -223,6 +223,13 @@ impl MetadataImage {
             } => self
                 .topics
                 .set_unclean_election_epoch(*topic, *partition, *leader_epoch),
+            Record::OutsiderElection {
+                topic,
+                partition,
+                leader_epoch,
+            } => self
+                .topics
+                .set_outsider_election_epoch(*topic, *partition, *leader_epoch),
             Record::Handover {
                 topic,
                 partition,
@@ -351,6 +358,9 @@ impl MetadataImage {
         if lacks(Feature::Repair) && self.supports(Feature::Repair) {
             self.topics.clear_unclean_election_epochs()?;
         }
+        if lacks(Feature::OutsiderElections) && self.supports(Feature::OutsiderElections) {
+            self.clear_outsider_election_epochs()?;
+        }
         if lacks(Feature::DirectoryStates) {
             self.directory_states = DirectoryStatesImage::default();
         }
@@ -381,6 +391,23 @@ impl MetadataImage {
             self.remote = super::RemoteImage::default();
         }
         self.features.insert(name.to_owned(), level);
+        Ok(())
+    }
+
+    /// Deleted topics that can be restored are cleared too, because snapshots contain them.
+    fn clear_outsider_election_epochs(&mut self) -> Result<(), RecordError> {
+        let topics = self.topics.clone();
+        for cleared in topics.iter().filter_map(|it| it.without_outsider_epochs()) {
+            self.topics.remove(cleared.id())?;
+            self.topics
+                .reinsert_removed_topic(&cleared, cleared.name())?;
+        }
+        let deletions = self.deletions.clone();
+        let kept = deletions.iter().filter_map(|it| it.topic.as_ref());
+        for cleared in kept.filter_map(|it| it.without_outsider_epochs()) {
+            self.deletions
+                .modify_deletion(cleared.id(), |it| it.topic = Some(Arc::new(cleared)))?;
+        }
         Ok(())
     }
 

@@ -65,6 +65,10 @@ pub struct PartitionImage {
     /// allowed. A follower may truncate committed records only if its log ends in an earlier epoch.
     /// Always `None` below feature level 7.
     pub unclean_epoch: Option<LeaderEpoch>,
+    /// The leader epoch of the last *outsider election*, whose winner was in neither the ISR nor
+    /// the ELR. A log that ends in an earlier epoch may have acknowledged records that all later
+    /// leaders lack. Always `None` below feature level 29.
+    pub outsider_epoch: Option<LeaderEpoch>,
     /// Whether the controller has asked the leader to hand over its leadership. The election is
     /// delayed, so that the followers can first fetch every record that the leader has
     /// acknowledged.
@@ -145,6 +149,7 @@ impl PartitionImage {
                 .ok_or(RecordError::Field("partition epoch"))?,
             recovery_state: recovery_state_from_flag(state.recovering),
             unclean_epoch: None,
+            outsider_epoch: None,
             is_handing_over: false,
         };
         partition.check_invariants()?;
@@ -206,6 +211,20 @@ impl PartitionImage {
             .ok_or(RecordError::Field("epoch of an unclean election"))?;
         Ok(Self {
             unclean_epoch: Some(epoch),
+            ..self.clone()
+        })
+    }
+
+    /// Like `with_unclean_election_epoch`, for an outsider election.
+    pub(super) fn with_outsider_election_epoch(
+        &self,
+        leader_epoch: i32,
+    ) -> Result<Self, RecordError> {
+        let epoch = LeaderEpoch::from_wire(leader_epoch)
+            .filter(|epoch| *epoch <= self.leader_epoch && Some(*epoch) > self.outsider_epoch)
+            .ok_or(RecordError::Field("epoch of an outsider election"))?;
+        Ok(Self {
+            outsider_epoch: Some(epoch),
             ..self.clone()
         })
     }
@@ -283,11 +302,16 @@ impl PartitionImage {
         if self.is_handing_over {
             digest.write_i32(-1);
         }
+        // The value -2 tells this epoch from `unclean_epoch`.
+        if let Some(epoch) = self.outsider_epoch {
+            digest.write_i32(-2);
+            digest.write_i32(epoch.get());
+        }
         digest.finish()
     }
 
-    /// Converts the partition to the form used in records. `unclean_epoch` and `is_handing_over`
-    /// are stored in separate records.
+    /// Converts the partition to the form used in records. `unclean_epoch`, `outsider_epoch` and
+    /// `is_handing_over` are stored in separate records.
     pub fn to_record(&self) -> PartitionState {
         let is_unassigned = self
             .directories

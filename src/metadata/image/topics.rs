@@ -71,6 +71,23 @@ impl TopicImage {
         digests.fold(self.digest_of_id_and_name(), u64::wrapping_add)
     }
 
+    /// The topic as a feature level without outsider elections stores it, or `None` if that makes
+    /// no difference.
+    pub(super) fn without_outsider_epochs(&self) -> Option<Self> {
+        let mut cleared = None;
+        for (index, old) in self.partitions() {
+            if old.outsider_epoch.is_some() {
+                let new = PartitionImage {
+                    outsider_epoch: None,
+                    ..PartitionImage::clone(old)
+                };
+                let topic = cleared.get_or_insert_with(|| self.clone());
+                topic.partitions.insert(index, Arc::new(new));
+            }
+        }
+        cleared
+    }
+
     pub(super) fn append_records(&self, records: &mut Vec<Record>) {
         let id = self.id.to_bytes();
         records.push(Record::Topic {
@@ -87,6 +104,15 @@ impl TopicImage {
                 partition
                     .unclean_epoch
                     .map(|epoch| Record::UncleanElection {
+                        topic: id,
+                        partition: index.get(),
+                        leader_epoch: epoch.get(),
+                    }),
+            );
+            records.extend(
+                partition
+                    .outsider_epoch
+                    .map(|epoch| Record::OutsiderElection {
                         topic: id,
                         partition: index.get(),
                         leader_epoch: epoch.get(),
@@ -276,6 +302,17 @@ impl TopicsImage {
     ) -> Result<(), RecordError> {
         self.replace_partition(topic, partition, |old| {
             old.with_unclean_election_epoch(leader_epoch)
+        })
+    }
+
+    pub(super) fn set_outsider_election_epoch(
+        &mut self,
+        topic: [u8; 16],
+        partition: i32,
+        leader_epoch: i32,
+    ) -> Result<(), RecordError> {
+        self.replace_partition(topic, partition, |old| {
+            old.with_outsider_election_epoch(leader_epoch)
         })
     }
 

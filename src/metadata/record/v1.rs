@@ -162,6 +162,9 @@ impl TryFrom<Newest> for Record {
             Newest::UncleanElection { .. } => {
                 return Err(super::UNCLEAN_ELECTIONS_UNSUPPORTED_ERROR);
             }
+            Newest::OutsiderElection { .. } => {
+                return Err(super::OUTSIDER_ELECTIONS_UNSUPPORTED_ERROR);
+            }
             Newest::TopicDeletion { .. }
             | Newest::TopicRestoration { .. }
             | Newest::TopicPurge { .. }

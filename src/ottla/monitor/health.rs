@@ -228,6 +228,7 @@ mod tests {
                 partition_epoch: PartitionEpoch::ZERO,
                 recovery_state: RecoveryState::Recovered,
                 unclean_epoch: None,
+                outsider_epoch: None,
                 is_handing_over: false,
             };
             (1..=6)

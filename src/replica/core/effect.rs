@@ -68,6 +68,8 @@ pub(crate) struct FollowerMetadata {
     /// The leader epoch of the last unclean election that an operator or the topic's setting
     /// authorized.
     pub(crate) unclean_epoch: Option<LeaderEpoch>,
+    /// The leader epoch of the last election from outside the ISR and the ELR.
+    pub(crate) outsider_epoch: Option<LeaderEpoch>,
     /// Whether the leader was elected from outside the ISR and the ELR, and may lack records.
     pub(crate) is_recovering: bool,
     /// Whether the controller has marked this replica as damaged, it is in neither the ISR nor the

@@ -123,13 +123,17 @@ impl Follower {
     /// leader epoch. Those records cannot be checked for divergence, because the leader has deleted
     /// its epochs for those offsets. Advancing the log start past the records is not enough: their
     /// producer state would remain, and a crash could bring them back.
+    ///
+    /// If an outsider election may have left the records out (`may_be_left_out`), committed records
+    /// cannot be trusted either.
     pub(crate) fn must_discard_log(
         &self,
         leader_start: Offset,
         last_epoch: Option<LeaderEpoch>,
+        may_be_left_out: bool,
     ) -> bool {
         leader_start == self.bounds.end
-            && self.high_watermark < self.bounds.end
+            && (self.high_watermark < self.bounds.end || may_be_left_out)
             && last_epoch < Some(self.following.leader_epoch)
     }
 

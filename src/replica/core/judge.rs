@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use ottla_storage::ids::{LeaderEpoch, Offset};
 
-use super::effect::{FollowerMetadata, LogBounds};
+use super::effect::{FollowerMetadata, IsrMembership, LogBounds};
 use super::partition::RoleState;
 use super::policy::{AllowedWriters, Floor, LogPolicy};
 
@@ -110,6 +110,9 @@ pub(crate) enum RemovedDataHandling {
     Deleted,
     /// The files are renamed and kept, because they may hold the only copy of committed records.
     SetAside,
+    /// Like `SetAside`, and health warns of the files, because an outsider election may have left
+    /// out acknowledged records.
+    SetAsideWithWarning,
 }
 
 /// A change of the log that `decide_removal` has allowed.
@@ -165,6 +168,9 @@ pub(crate) struct ReplicaFacts {
     pub(crate) floor: Option<Floor>,
     pub(crate) bounds: LogBounds,
     pub(crate) last_epoch: Option<LeaderEpoch>,
+    /// The latest epoch whose leader has confirmed that this log is a prefix of its own. A restart
+    /// forgets it.
+    pub(crate) aligned_epoch: Option<LeaderEpoch>,
     /// Whether unclean elections are recorded in the metadata. At older feature levels they are
     /// not, so a follower has to trust its leader.
     pub(crate) knows_unclean_elections: bool,
@@ -217,6 +223,16 @@ impl ReplicaFacts {
                 Some(RemovalAction::Truncate(
                     to,
                     self.decide_truncation(to, following, committed)?,
+                ))
+            }
+            // The records are set aside first, and the next fetch restarts the empty log. A restart
+            // would store the new log start at once, and a crash would then delete the records.
+            (&Removal::BehindLeader(start), Follows { .. })
+                if self.may_have_records_left_out_by_election() =>
+            {
+                (start >= end).then_some(RemovalAction::Truncate(
+                    self.bounds.start,
+                    RemovedDataHandling::SetAsideWithWarning,
                 ))
             }
             (&Removal::BehindLeader(start), Follows { .. }) => (start >= end)
@@ -291,6 +307,18 @@ impl ReplicaFacts {
         action.ok_or(RemovalRefusal::Unfounded)
     }
 
+    /// Whether this follower has records from before an outsider election, and nothing shows that
+    /// the later leaders have had them. The high watermark does not matter: it may be stale, and
+    /// records above it may have been acknowledged with `acks=1`.
+    pub(crate) fn may_have_records_left_out_by_election(&self) -> bool {
+        let RoleState::Follows { following, .. } = self.role_state else {
+            return false;
+        };
+        self.bounds.start < self.bounds.end
+            && following.membership != IsrMembership::InSync
+            && self.last_epoch.max(self.aligned_epoch) < following.outsider_epoch
+    }
+
     /// Decides whether a follower may truncate its log at `to`, and whether the removed records are
     /// deleted or saved in renamed files.
     ///
@@ -320,6 +348,8 @@ impl ReplicaFacts {
             following.is_recovering || (self.flushes_on_ack && has_missed_epoch);
         if is_committed && self.knows_unclean_elections && !is_overruled {
             Err(RemovalRefusal::Conflict(to))
+        } else if self.may_have_records_left_out_by_election() {
+            Ok(RemovedDataHandling::SetAsideWithWarning)
         } else if is_committed || is_overruled || may_be_acknowledged {
             Ok(RemovedDataHandling::SetAside)
         } else {
@@ -329,6 +359,9 @@ impl ReplicaFacts {
 }
 
 /// A request to take a whole log out of its directory.
+///
+/// An `outsider_epoch` is that of the partition's last outsider election. It is `None` if this log
+/// is known to have followed a leader since then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WholeLogRemoval {
     /// The topic was deleted. With `is_kept`, its logs stay on disk so that the topic can be
@@ -337,15 +370,28 @@ pub(crate) enum WholeLogRemoval {
     /// According to the metadata, the topic was purged.
     Purged,
     /// The broker has seen the metadata move the replica to another broker.
-    Reassigned,
+    Reassigned { outsider_epoch: Option<LeaderEpoch> },
     /// The metadata do not assign this replica to this broker, and do not record a reason.
-    Stray,
+    Stray { outsider_epoch: Option<LeaderEpoch> },
     /// The metadata assign the replica to another directory, which also has a copy of this log.
     /// `is_twin` means that both copies were closed cleanly and have the same bounds.
-    Superseded { is_twin: bool },
+    Superseded {
+        is_twin: bool,
+        outsider_epoch: Option<LeaderEpoch>,
+    },
     /// The replica has moved to another data directory. `has_copy` is true if the new directory has
     /// the log on record. Only then is the old log deleted.
     Moved { has_copy: bool },
+}
+
+/// The state of a log against which a `WholeLogRemoval` is checked.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct WholeLogFacts {
+    pub(crate) last_epoch: Option<LeaderEpoch>,
+    pub(crate) may_have_records: bool,
+    /// Whether the log's directory has files that were set aside with a warning, and have not
+    /// expired.
+    pub(crate) has_warned_files: bool,
 }
 
 impl WholeLogRemoval {
@@ -354,12 +400,34 @@ impl WholeLogRemoval {
     ///
     /// Invariant S11: a log's absence from the metadata is never enough to delete it, because the
     /// metadata may be wrong.
-    pub(crate) fn decide_handling(self) -> Option<(RemovedDataHandling, &'static str)> {
+    pub(crate) fn decide_handling(
+        self,
+        log: WholeLogFacts,
+    ) -> Option<(RemovedDataHandling, &'static str)> {
         Some(match self {
             Self::TopicDeleted { is_kept: true } | Self::Moved { has_copy: false } => return None,
             Self::TopicDeleted { .. } => (RemovedDataHandling::Deleted, "its topic was deleted"),
             Self::Purged => (RemovedDataHandling::Deleted, "its topic was purged"),
-            Self::Reassigned => (
+            Self::Reassigned { outsider_epoch }
+            | Self::Stray { outsider_epoch }
+            | Self::Superseded {
+                is_twin: false,
+                outsider_epoch,
+            } if log.may_have_records && log.last_epoch < outsider_epoch => (
+                RemovedDataHandling::SetAsideWithWarning,
+                "the replica continues elsewhere, and a leader was elected that may lack this log's records",
+            ),
+            Self::Reassigned { .. }
+            | Self::Moved { .. }
+            | Self::Superseded { is_twin: true, .. }
+                if log.has_warned_files =>
+            {
+                (
+                    RemovedDataHandling::SetAside,
+                    "the replica has moved, and its old directory has records that an election left out",
+                )
+            }
+            Self::Reassigned { .. } => (
                 RemovedDataHandling::Deleted,
                 "the replica was moved to another broker",
             ),
@@ -367,7 +435,7 @@ impl WholeLogRemoval {
                 RemovedDataHandling::Deleted,
                 "the replica was copied to another directory",
             ),
-            Self::Superseded { is_twin: true } => (
+            Self::Superseded { is_twin: true, .. } => (
                 RemovedDataHandling::Deleted,
                 "removing the twin (a second copy) that a move between directories has left",
             ),
@@ -375,7 +443,7 @@ impl WholeLogRemoval {
                 RemovedDataHandling::SetAside,
                 "the replica continues in another directory",
             ),
-            Self::Stray => (
+            Self::Stray { .. } => (
                 RemovedDataHandling::SetAside,
                 "the metadata do not assign this replica to this broker",
             ),

@@ -156,7 +156,10 @@ impl<C: Fn() -> bool> Mover<C> {
         if to.log(log_key(request.key)).is_some() {
             // An earlier move was interrupted, and left a copy of the log in the destination.
             if replica.assigned_directory() == from.id() {
-                let eviction = WholeLogRemoval::Superseded { is_twin: false };
+                let eviction = WholeLogRemoval::Superseded {
+                    is_twin: false,
+                    outsider_epoch: None,
+                };
                 evict_log(to, log_key(request.key), None, eviction, Duration::ZERO, ());
             }
             return Ok(MoveStatus::Waits);

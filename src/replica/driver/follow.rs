@@ -27,6 +27,9 @@ impl Driver {
     pub(super) fn apply_fetch_response(&mut self, now: MonoMillis, from: FromLeader) {
         let has_hole_at_end = self.lost_range_at_log_end().is_some();
         let shares_start = self.isr_requires_matching_log_start();
+        let may_be_left_out = self
+            .replica_facts_if_log_open()
+            .is_some_and(|facts| facts.may_have_records_left_out_by_election());
         let Some(follower) = self.core.follower() else {
             return;
         };
@@ -43,7 +46,8 @@ impl Driver {
         }
         let event = match from.answer {
             Answer::Records { records, state } => {
-                if follower.must_discard_log(state.log_start, log.view().last_epoch()) {
+                let last_epoch = log.view().last_epoch();
+                if follower.must_discard_log(state.log_start, last_epoch, may_be_left_out) {
                     return drop(self.remove_records(now, &Removal::BehindLeader(state.log_start)));
                 }
                 if shares_start && state.log_start < log.log_start() {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::log::{PartitionLog, TruncateError};
-use ottla_storage::log_dir::{LogDir, Repair};
+use ottla_storage::log_dir::{LogDir, NotedOffsets, Repair};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LeaderEpoch, Offset};
 
@@ -23,7 +23,7 @@ use crate::Replica;
 use crate::core::effect::{Event, LogBounds};
 use crate::core::judge::{
     InvariantViolation, Removal, RemovalAction, RemovalRefusal, RemovedDataHandling, ReplicaFacts,
-    WholeLogRemoval,
+    WholeLogFacts, WholeLogRemoval,
 };
 use crate::directories::log_key;
 
@@ -48,12 +48,13 @@ impl Driver {
             floor: self.core.remote_log_end(),
             bounds,
             last_epoch,
+            aligned_epoch: self.damage.state.aligned,
             knows_unclean_elections: self.directories.are_unclean_elections_recorded(),
             flushes_on_ack: self.config.settings.flush_on_ack,
         }
     }
 
-    fn replica_facts_if_log_open(&self) -> Option<ReplicaFacts> {
+    pub(super) fn replica_facts_if_log_open(&self) -> Option<ReplicaFacts> {
         let Log::Open(log) = &self.log else {
             return None;
         };
@@ -154,8 +155,11 @@ impl Driver {
             RemovalAction::Truncate(to, RemovedDataHandling::SetAside) => {
                 log.truncate_and_set_aside(to, wall).map(drop)?;
             }
+            RemovalAction::Truncate(to, RemovedDataHandling::SetAsideWithWarning) => {
+                log.truncate_and_set_aside_with_note(to, wall).map(drop)?;
+            }
             RemovalAction::Restart(at, RemovedDataHandling::Deleted) => log.restart_at(at, wall)?,
-            RemovalAction::Restart(at, RemovedDataHandling::SetAside) => {
+            RemovalAction::Restart(at, _) => {
                 log.restart_and_set_aside(at, wall)?;
             }
             RemovalAction::AdvanceStart(_) | RemovalAction::Expire => {
@@ -227,7 +231,7 @@ impl Driver {
         };
         let from = before.end;
         let to = after.end;
-        let set_aside = handling == RemovedDataHandling::SetAside;
+        let set_aside = handling != RemovedDataHandling::Deleted;
         let removed = from.since(first).unwrap_or(0);
         let counters = &self.counters.truncations;
         let counter = match removal {
@@ -338,7 +342,12 @@ pub(crate) fn evict_log(
     delay: Duration,
     guard: impl Send + 'static,
 ) {
-    let Some((handling, why)) = eviction.decide_handling() else {
+    // A purge needs no facts, and its caller must not wait for the lock of a disk that hangs.
+    let (facts, offsets) = match eviction {
+        WholeLogRemoval::Purged => Default::default(),
+        _ => describe_whole_log(dir, key, log.as_ref()),
+    };
+    let Some((handling, why)) = eviction.decide_handling(facts) else {
         return;
     };
     // `report` logs the removal, for which it needs the partition's `LogState`. Let the I/O thread
@@ -355,7 +364,7 @@ pub(crate) fn evict_log(
             RemovedDataHandling::Deleted => {
                 tracing::info!(%topic, partition, %dir, %start, %end, why, "deleting a log");
             }
-            RemovedDataHandling::SetAside => {
+            RemovedDataHandling::SetAside | RemovedDataHandling::SetAsideWithWarning => {
                 tracing::warn!(%topic, partition, %dir, %start, %end, why, "setting a stray log aside");
             }
         }
@@ -371,5 +380,34 @@ pub(crate) fn evict_log(
         RemovedDataHandling::Deleted if eviction == WholeLogRemoval::Purged => dir.purge(key),
         RemovedDataHandling::Deleted => dir.delete(key, log, delay, done),
         RemovedDataHandling::SetAside => dir.set_aside(key, log, done),
+        RemovedDataHandling::SetAsideWithWarning => {
+            dir.set_aside_with_note(key, log, offsets, done);
+        }
     }
+}
+
+fn describe_whole_log(
+    dir: &LogDir,
+    key: LogKey,
+    open: Option<&PartitionLog>,
+) -> (WholeLogFacts, NotedOffsets) {
+    let (last_epoch, start, end) = if let Some(log) = open {
+        (
+            log.view().last_epoch(),
+            log.log_start(),
+            Some(log.log_end()),
+        )
+    } else if let Some(state) = dir.log(key) {
+        // After a crash, the log may reach beyond the end that the journal knows.
+        let end = (!state.is_dirty).then_some(state.log_end);
+        (state.last_epoch, state.log_start, end)
+    } else {
+        return Default::default();
+    };
+    let facts = WholeLogFacts {
+        last_epoch,
+        may_have_records: end != Some(start),
+        has_warned_files: dir.has_aside_note(key),
+    };
+    (facts, NotedOffsets { start, end })
 }

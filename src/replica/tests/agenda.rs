@@ -314,7 +314,9 @@ fn no_periodic_task_is_due_for_a_deleted_replica() {
     world.append_batch(&batch(1, 10));
     world.run_periodic_tasks_until_idle();
     let _still_held = world.replica();
-    world.replicas.delete(&[replica_key()], Refusal::Gone);
+    world
+        .replicas
+        .delete(&[replica_key()], Refusal::Gone, |_| None);
     world.set_wall_clock_shift(9000 * HOUR_MS);
     assert_eq!(
         Chore::ALL.map(|chore| world.run_periodic_work(chore)),

@@ -37,6 +37,7 @@ impl TestBroker {
             partition_epoch: PartitionEpoch::from_wire(epoch.into()).unwrap(),
             recovery_state: RecoveryState::Recovered,
             unclean_epoch: None,
+            outsider_epoch: None,
             is_handing_over: false,
         };
         change(&mut partition);
@@ -244,7 +245,9 @@ fn an_offline_log_is_deleted_with_its_topic() {
     world.replica().post_log_event(LogEvent::RecoveryFailed);
     world.run_io();
     assert!(!world.log_file_names().is_empty());
-    world.replicas.delete(&[replica_key()], Refusal::Gone);
+    world
+        .replicas
+        .delete(&[replica_key()], Refusal::Gone, |_| None);
     world.run_io();
     assert!(world.log_file_names().is_empty() && world.dir.log_count() == 0);
 }
@@ -291,7 +294,9 @@ fn r5_a_replica_stays_offline_while_its_log_has_a_later_epoch_than_the_metadata(
             .log_end,
         1.into()
     );
-    world.replicas.delete(&[replica_key()], Refusal::NotLeader);
+    world
+        .replicas
+        .delete(&[replica_key()], Refusal::NotLeader, |_| None);
     world.run_io();
     world.become_follower(1, |_| {});
     assert!(invariant_violations(&world).is_empty());

@@ -90,6 +90,7 @@ impl TwoDiskBroker {
             partition_epoch: PartitionEpoch::ZERO,
             recovery_state: RecoveryState::Recovered,
             unclean_epoch: None,
+            outsider_epoch: None,
             is_handing_over: false,
         };
         let config = NodeConfig::load(&Sources::default()).unwrap();
@@ -272,7 +273,7 @@ fn a_replica_that_moves_back_avoids_the_failed_directory_with_its_old_log() {
         pair.disks[0].fail_next_syncs(1);
         pair.send_record(&pair.apply_metadata(partition_key(1), OTHER_BROKER, pair.dir_id(0)));
         assert!(pair.dirs[0].failure().is_some());
-        pair.replicas.delete(&[key], Refusal::NotLeader);
+        pair.replicas.delete(&[key], Refusal::NotLeader, |_| None);
         pair.run_io();
         let assigned = if is_named {
             pair.dir_id(1)

@@ -81,6 +81,7 @@ impl TwoDiskBroker {
             partition_epoch: PartitionEpoch::ZERO,
             recovery_state: RecoveryState::Recovered,
             unclean_epoch: None,
+            outsider_epoch: None,
             is_handing_over: false,
         };
         let config = NodeConfig::load(&Sources::default()).unwrap();

@@ -104,12 +104,7 @@ pub(crate) fn schedule_deletion(directory: &Directory, home: &Arc<SegmentDir>, n
         else {
             continue;
         };
-        let age = directory
-            .clock
-            .expiry()
-            .millis_since(WallMillis::from_millis(since));
-        let left =
-            FILE_RETENTION.saturating_sub(Duration::from_millis(age.try_into().unwrap_or(0)));
+        let left = time_left(directory, WallMillis::from_millis(since));
         let home = Arc::clone(home);
         directory.run_after(left, move |_| {
             let path = home.dir.join(name);
@@ -118,4 +113,10 @@ pub(crate) fn schedule_deletion(directory: &Directory, home: &Arc<SegmentDir>, n
             }
         });
     }
+}
+
+/// The time until something expires that was set aside at `since`.
+pub(crate) fn time_left(directory: &Directory, since: WallMillis) -> Duration {
+    let age = directory.clock.expiry().millis_since(since);
+    FILE_RETENTION.saturating_sub(Duration::from_millis(age.try_into().unwrap_or(0)))
 }

@@ -12,6 +12,7 @@ use std::sync::Weak;
 use super::PartitionLog;
 use super::append::{PrepareError, WriteError};
 use super::roll::IncomingBatch;
+use super::truncate::Disposal;
 use super::truncate::TruncateError;
 use crate::batch::{
     BatchError, BatchHeader, BatchView, Batches, CheckError, HEADER_SIZE, LogOrder,
@@ -298,7 +299,7 @@ impl PartitionLog {
         }
         let active = self.segments.last().map(|active| active.base());
         if self.active.size > 0 || active != Some(base) {
-            self.clear_and_restart_at(base, end, now, false)?;
+            self.clear_and_restart_at(base, end, now, Disposal::Delete)?;
             self.check_writable(AppendOrigin::Client)?;
         }
         Ok(base)

@@ -11,6 +11,7 @@
 //!   segment's base offset.
 //! - Segments are removed from last to first, so that a crash always leaves a prefix of the log.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -22,6 +23,7 @@ use super::rebuild::{RebuiltProducerState, rebuild_producers};
 use super::shared::TruncatedTail;
 use super::snapshots::SnapshotTracker;
 use super::{ActiveSegmentState, LogShared, PartitionLog, WriterPhase, aside, index_limits};
+use crate::directory::aside_notes::{AsideNote, NotedOffsets};
 use crate::directory::events::LogEvent;
 use crate::directory::{Directory, Fault, is_transient_error};
 use crate::ids::Offset;
@@ -74,6 +76,16 @@ enum Remainder {
     Nothing { base: Offset },
 }
 
+/// What happens to the records that a truncation removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Disposal {
+    Delete,
+    /// They are kept for a day in `.aside` files.
+    SetAside,
+    /// Like `SetAside`, and the data directory gets an [`AsideNote`].
+    SetAsideWithNote,
+}
+
 /// A job for the I/O thread that applies one truncation to the log's files and rebuilds the
 /// producer state.
 #[derive(Debug)]
@@ -87,9 +99,9 @@ struct TruncationJob {
     delete_after: Duration,
     now: WallMillis,
     producer_expiry: Duration,
-    /// Whether the truncated records are kept for a day in `.aside` files, instead of being
-    /// deleted.
-    sets_aside: bool,
+    disposal: Disposal,
+    /// The offsets that the log had before the truncation.
+    former_offsets: Range<Offset>,
     /// The producer state from before the truncation. Freeing a large state is slow, so the I/O
     /// thread drops it.
     outdated: Option<(ProducerStates, SnapshotTracker)>,
@@ -141,7 +153,7 @@ impl PartitionLog {
         target: Offset,
         now: WallMillis,
     ) -> Result<Offset, TruncateError> {
-        self.truncate_at_batch_boundary(target, now, false)
+        self.truncate_at_batch_boundary(target, now, Disposal::Delete)
             .map_err(|error| self.report_if_out_of_resources(error))
     }
 
@@ -155,7 +167,21 @@ impl PartitionLog {
         target: Offset,
         now: WallMillis,
     ) -> Result<Offset, TruncateError> {
-        self.truncate_at_batch_boundary(target, now, true)
+        self.truncate_at_batch_boundary(target, now, Disposal::SetAside)
+            .map_err(|error| self.report_if_out_of_resources(error))
+    }
+
+    /// Like [`PartitionLog::truncate_and_set_aside`], and leaves a note that lasts as long as the
+    /// files.
+    ///
+    /// # Errors
+    /// [`TruncateError`]; the log is then unchanged.
+    pub fn truncate_and_set_aside_with_note(
+        &mut self,
+        target: Offset,
+        now: WallMillis,
+    ) -> Result<Offset, TruncateError> {
+        self.truncate_at_batch_boundary(target, now, Disposal::SetAsideWithNote)
             .map_err(|error| self.report_if_out_of_resources(error))
     }
 
@@ -163,7 +189,7 @@ impl PartitionLog {
         &mut self,
         target: Offset,
         now: WallMillis,
-        sets_aside: bool,
+        disposal: Disposal,
     ) -> Result<Offset, TruncateError> {
         self.check_truncatable()?;
         if target >= self.bounds.log_end {
@@ -174,7 +200,7 @@ impl PartitionLog {
             return Ok(self.bounds.log_end);
         }
         if target < self.bounds.log_start {
-            self.clear_and_restart_at(target, target, now, sets_aside)?;
+            self.clear_and_restart_at(target, target, now, disposal)?;
             return Ok(target);
         }
         let view = self.shared.view.load_full();
@@ -195,7 +221,7 @@ impl PartitionLog {
         if new_end < self.bounds.log_start {
             // The log start lies inside a removed batch or a gap, so the log restarts empty.
             let start = self.bounds.log_start;
-            self.clear_and_restart_at(start, start, now, sets_aside)?;
+            self.clear_and_restart_at(start, start, now, disposal)?;
             return Ok(start);
         }
         let cut = if position > 0 {
@@ -215,7 +241,7 @@ impl PartitionLog {
             .get(if cut.is_some() { at + 1 } else { at }..)
             .unwrap_or_default();
         let remainder = Remainder::Prefix { kept, cut };
-        self.publish_truncation(new_end, remainder, removed, now, sets_aside)?;
+        self.publish_truncation(new_end, remainder, removed, now, disposal)?;
         Ok(new_end)
     }
 
@@ -224,7 +250,7 @@ impl PartitionLog {
     /// # Errors
     /// [`TruncateError`]; the log is then unchanged.
     pub fn restart_at(&mut self, start: Offset, now: WallMillis) -> Result<(), TruncateError> {
-        self.clear_and_restart_at(start, start, now, false)
+        self.clear_and_restart_at(start, start, now, Disposal::Delete)
     }
 
     /// Like [`PartitionLog::restart_at`], but keeps the records for a day, in files that end with
@@ -237,35 +263,28 @@ impl PartitionLog {
         start: Offset,
         now: WallMillis,
     ) -> Result<(), TruncateError> {
-        self.clear_and_restart_at(start, start, now, true)
+        self.clear_and_restart_at(start, start, now, Disposal::SetAside)
     }
 
     /// Removes all records, and restarts the empty log at `start`. The new segment gets the base
-    /// offset `base`, which may be below `start`. If `sets_aside` is true, the removed records are
-    /// saved in `.aside` files instead of being deleted.
+    /// offset `base`, which may be below `start`.
     pub(super) fn clear_and_restart_at(
         &mut self,
         base: Offset,
         start: Offset,
         now: WallMillis,
-        sets_aside: bool,
+        disposal: Disposal,
     ) -> Result<(), TruncateError> {
         self.check_truncatable()?;
         let removed = Arc::clone(&self.segments);
         let epochs = std::mem::take(&mut self.epochs);
         let log_start = std::mem::replace(&mut self.bounds.log_start, start);
-        self.publish_truncation(
-            start,
-            Remainder::Nothing { base },
-            &removed,
-            now,
-            sets_aside,
-        )
-        .map_err(|error| {
-            self.epochs = epochs;
-            self.bounds.log_start = log_start;
-            self.report_if_out_of_resources(error)
-        })
+        self.publish_truncation(start, Remainder::Nothing { base }, &removed, now, disposal)
+            .map_err(|error| {
+                self.epochs = epochs;
+                self.bounds.log_start = log_start;
+                self.report_if_out_of_resources(error)
+            })
     }
 
     /// If `error` is a lack of disk space, file descriptors or memory, reports it to the data
@@ -340,8 +359,9 @@ impl PartitionLog {
         remainder: Remainder,
         removed: &[Arc<Segment>],
         now: WallMillis,
-        sets_aside: bool,
+        disposal: Disposal,
     ) -> Result<(), TruncateError> {
+        let former_offsets = self.shared.view.load().log_start..self.bounds.log_end;
         let is_restart = matches!(remainder, Remainder::Nothing { .. });
         let (base, kept, mut cut) = match remainder {
             Remainder::Prefix { kept, cut } => (end, kept, cut),
@@ -405,7 +425,8 @@ impl PartitionLog {
             delete_after: self.config.retention.file_delete_delay,
             now,
             producer_expiry: self.config.producers.expiry,
-            sets_aside,
+            disposal,
+            former_offsets,
             outdated: Some((producers, snapshots)),
         };
         self.shared
@@ -586,7 +607,17 @@ impl TruncationJob {
             files::remove_snapshots_if(&log.home, |offset| continued.contains(&offset))?;
         }
         directory.journal.sync().map_err(Fault::Sync)?;
-        if self.sets_aside {
+        if self.disposal == Disposal::SetAsideWithNote {
+            directory.write_aside_note(AsideNote {
+                key: log.key,
+                offsets: NotedOffsets {
+                    start: self.view.log_end.max(self.former_offsets.start),
+                    end: Some(self.former_offsets.end),
+                },
+                since: self.now,
+            })?;
+        }
+        if self.disposal != Disposal::Delete {
             self.back_up_truncated_records(directory, &log.home, cut)?;
         }
         for segment in &self.removed {

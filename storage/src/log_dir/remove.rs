@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Catalog, Done, LogDir, LogStatus, names};
+use crate::directory::aside_notes::{AsideNote, NotedOffsets};
 use crate::directory::queue::QueueFull;
 use crate::directory::{Directory, DirectoryFailure, Fault, TRANSIENT_ERROR_RETRY_DELAY};
 use crate::journal::{LogKey, LogState};
@@ -63,7 +64,7 @@ impl LogDir {
         delay: Duration,
         done: Done<Result<(), RemoveError>>,
     ) {
-        self.queue_removal(key, log, Some(delay), done);
+        self.queue_removal(key, log, Some(delay), None, done);
     }
 
     /// Deletes a log's files without the usual delay, once the log is closed. Also deletes the
@@ -86,7 +87,24 @@ impl LogDir {
         log: Option<PartitionLog>,
         done: Done<Result<(), RemoveError>>,
     ) {
-        self.queue_removal(key, log, None, done);
+        self.queue_removal(key, log, None, None, done);
+    }
+
+    /// Like [`Self::set_aside`], and leaves a note for a day that the log had `offsets`.
+    pub fn set_aside_with_note(
+        &self,
+        key: LogKey,
+        log: Option<PartitionLog>,
+        offsets: NotedOffsets,
+        done: Done<Result<(), RemoveError>>,
+    ) {
+        let since = self.directory.clock.wall();
+        let note = AsideNote {
+            key,
+            offsets,
+            since,
+        };
+        self.queue_removal(key, log, None, Some(note), done);
     }
 
     fn queue_removal(
@@ -94,6 +112,7 @@ impl LogDir {
         key: LogKey,
         log: Option<PartitionLog>,
         delay: Option<Duration>,
+        note: Option<AsideNote>,
         done: Done<Result<(), RemoveError>>,
     ) {
         if log.is_none() && matches!(self.status(key), LogStatus::Open) {
@@ -103,6 +122,7 @@ impl LogDir {
         let removal = LogRemovalJob {
             key,
             delay,
+            note,
             catalog: Arc::clone(&self.catalog),
             is_renamed: false,
             done,
@@ -129,6 +149,7 @@ fn delete_log_once_closed(directory: &Arc<Directory>, catalog: Arc<Catalog>, key
     let removal = LogRemovalJob {
         key,
         delay: Some(Duration::ZERO),
+        note: None,
         catalog,
         is_renamed: false,
         // The result is not needed: a removal fails only if the directory is offline, which is
@@ -145,6 +166,7 @@ struct LogRemovalJob {
     /// The delay before the files are deleted. `None` means that they are kept, in a `-stray`
     /// directory.
     delay: Option<Duration>,
+    note: Option<AsideNote>,
     catalog: Arc<Catalog>,
     /// Whether the rename step is done. A retry must skip that step, because a new log may have
     /// taken the old directory name.
@@ -202,6 +224,9 @@ impl LogRemovalJob {
         let Some(state) = directory.journal.state(self.key) else {
             return Ok(());
         };
+        if let Some(note) = self.note {
+            directory.write_aside_note(note)?;
+        }
         write_ahead::remove_log_entries(directory, self.key)?;
         // The cleaner's checkpoint lists logs by name. Remove this log's entry first, so that a new
         // log of that name cannot inherit it.

@@ -195,6 +195,7 @@ impl LogDir {
         schedule_removal_of_deleted_dirs(&directory, &entries);
         for entry in &entries {
             directory.register_if_stray(&entry.name);
+            directory.register_if_aside_note(&entry.name);
         }
         compact_journal_periodically(&directory);
         if directory.journal.write_ahead_may_exist() {

@@ -29,9 +29,13 @@ pub(super) enum HandoverState {
 #[derive(Debug)]
 pub(in crate::decide) struct PartitionRecords {
     pub(in crate::decide) change: PartitionChange,
-    /// Whether the change is an unclean election that the topic's setting has allowed. Replicas may
-    /// then truncate the committed records that the new leader lacks (invariant R9).
-    pub(super) is_unclean: bool,
+    /// Whether the change is an unclean election that an operator or the topic's setting has
+    /// allowed. Replicas may then truncate the committed records that the new leader lacks
+    /// (invariant R9).
+    pub(in crate::decide) is_unclean: bool,
+    /// Whether the change elects a replica that was in neither the ISR nor the ELR, at a feature
+    /// level that records this.
+    pub(super) is_outsider_election: bool,
     /// The new value of the partition's `is_handing_over` flag, which asks the leader to give up
     /// its leadership. `None` if no record needs to be written for the flag.
     pub(super) handover: Option<bool>,
@@ -39,7 +43,7 @@ pub(in crate::decide) struct PartitionRecords {
 
 impl IntoIterator for PartitionRecords {
     type Item = Record;
-    type IntoIter = Flatten<array::IntoIter<Option<Record>, 3>>;
+    type IntoIter = Flatten<array::IntoIter<Option<Record>, 4>>;
 
     fn into_iter(self) -> Self::IntoIter {
         let election = self.is_unclean.then_some(Record::UncleanElection {
@@ -47,13 +51,22 @@ impl IntoIterator for PartitionRecords {
             partition: self.change.partition,
             leader_epoch: self.change.leader_epoch,
         });
+        let outsider = self
+            .is_outsider_election
+            .then_some(Record::OutsiderElection {
+                topic: self.change.topic,
+                partition: self.change.partition,
+                leader_epoch: self.change.leader_epoch,
+            });
         let handover = self.handover.map(|is_asked| Record::Handover {
             topic: self.change.topic,
             partition: self.change.partition,
             is_asked,
         });
         let change = Record::PartitionChange(self.change);
-        [Some(change), election, handover].into_iter().flatten()
+        [Some(change), election, outsider, handover]
+            .into_iter()
+            .flatten()
     }
 }
 

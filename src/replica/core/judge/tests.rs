@@ -29,6 +29,7 @@ fn leader_facts(writers: AllowedWriters, is_tiered: bool) -> ReplicaFacts {
             flushed_start: 10.into(),
         },
         last_epoch: Some(3.into()),
+        aligned_epoch: None,
         knows_unclean_elections: true,
         flushes_on_ack: false,
     }
@@ -40,6 +41,7 @@ fn follower_facts(unclean_epoch: Option<LeaderEpoch>) -> ReplicaFacts {
         leader_epoch: 5.into(),
         partition_epoch: PartitionEpoch::ZERO,
         unclean_epoch,
+        outsider_epoch: None,
         is_recovering: false,
         is_replaced: false,
         membership: IsrMembership::InSync,

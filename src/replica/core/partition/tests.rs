@@ -207,6 +207,7 @@ impl SimulatedReplica {
             floor: None,
             bounds: self.bounds,
             last_epoch: None,
+            aligned_epoch: None,
             knows_unclean_elections: false,
             flushes_on_ack: false,
         };
@@ -287,6 +288,7 @@ impl SimulatedReplica {
             leader_epoch: epoch(leader_epoch),
             partition_epoch: PartitionEpoch::from_wire(i32::from(leader_epoch)).unwrap(),
             unclean_epoch: None,
+            outsider_epoch: None,
             is_recovering: false,
             is_replaced: false,
             membership: IsrMembership::InSync,

@@ -464,6 +464,7 @@ fn deleting_a_topic_completes_a_waiting_fetch() {
         world.broker.replicas.delete(
             &[ottla_replica::ReplicaKey { topic, partition }],
             ottla_replica::request::Refusal::Gone,
+            |_| None,
         );
         let bytes = waiting.await.unwrap().unwrap();
         let response = decode_response::<FetchRequest<'_>>(&bytes, 11);
