@@ -39,6 +39,7 @@ mod flushes;
 mod giving_way;
 mod handovers;
 mod new_copies;
+mod outsiders;
 
 /// Records the result of each request as text.
 #[derive(Debug, Default)]

@@ -527,3 +527,58 @@ fn the_epoch_of_an_unclean_election_survives_a_snapshot_but_not_a_downgrade() {
     }
     assert_eq!(snapshot::encode(&image), snapshot::encode(&plain));
 }
+
+/// Invariant M1. A snapshot also contains the deleted topics that can be restored, so a downgrade
+/// must clear their epochs too.
+#[test]
+fn the_epoch_of_an_outsider_election_survives_a_snapshot_but_not_a_downgrade() {
+    let level = |level| Record::FeatureLevel {
+        name: FEATURE.to_owned(),
+        level,
+    };
+    let election = |leader_epoch| Record::OutsiderElection {
+        topic: [5; 16],
+        partition: 0,
+        leader_epoch,
+    };
+    let deletion = Record::TopicDeletion {
+        id: [5; 16],
+        name: "orders".to_owned(),
+        deleted_at: 1_000,
+        kept_until: 2_000,
+        next_broker_epoch: 7,
+        next_producer_id: 0,
+    };
+    for later in [Vec::new(), vec![deletion]] {
+        let mut records = crate::testing::every_record();
+        records.retain(|it| matches!(it, Record::Topic { .. } | Record::Partition { .. }));
+        records.push(level(29));
+        let mut plain = MetadataImage::default();
+        plain.apply_records(&records).unwrap();
+        let mut image = plain.clone();
+        image.apply_records(&[election(3)]).unwrap();
+        for refused in [2, 5] {
+            assert!(image.clone().apply_records(&[election(refused)]).is_err());
+        }
+        let delta = MetadataDelta::between(&plain, &image);
+        assert_eq!(delta.partitions.len(), 1);
+
+        for each in [&mut image, &mut plain] {
+            each.apply_records(&later).unwrap();
+        }
+        assert_ne!(image.digest(), plain.digest());
+        let loaded = snapshot::decode(&snapshot::encode(&image).unwrap()).unwrap();
+        let topic = loaded.existing_or_kept(TopicId::from_wire([5; 16]).unwrap());
+        let partition = topic.unwrap().partition(PartitionIndex::ZERO).unwrap();
+        assert_eq!(partition.outsider_epoch, Some(3.into()));
+        assert_eq!(partition.unclean_epoch, None);
+
+        for each in [&mut image, &mut plain] {
+            each.apply_records(&[level(28)]).unwrap();
+        }
+        assert_eq!(
+            snapshot::encode(&image).unwrap(),
+            snapshot::encode(&plain).unwrap()
+        );
+    }
+}

@@ -555,6 +555,22 @@ fn leader_handovers_need_version_19_and_keep_their_golden_bytes() {
 }
 
 #[test]
+fn outsider_elections_need_version_29_and_keep_their_golden_bytes() {
+    let entry = Entry {
+        decided_on: 3,
+        records: vec![Record::OutsiderElection {
+            topic: [3; 16],
+            partition: 2,
+            leader_epoch: 9,
+        }],
+    };
+    let golden = include_bytes!("golden-v29.bin");
+    assert_eq!(entry.clone().encode(29).unwrap(), golden);
+    assert_eq!(Entry::decode(golden).unwrap(), entry);
+    assert_eq!(entry.encode(28), Err(OUTSIDER_ELECTIONS_UNSUPPORTED_ERROR));
+}
+
+#[test]
 fn object_store_histories_need_version_15_and_keep_their_golden_bytes() {
     let history = StoreHistory {
         stamp: Some(crate::remote::Stamp {

@@ -800,3 +800,34 @@ fn an_unfinished_copy_does_not_stand_in_for_a_replaced_disk() {
     let logs = [(1, -1, 0, true), (2, 0, 10, true)];
     assert_eq!(world.run_unclean_recovery(&logs, MUCH_LATER), None);
 }
+
+/// Only an election that somebody chose may permit followers to cut committed records.
+#[test]
+fn an_election_from_outside_the_isr_and_the_elr_is_recorded_from_level_29_on() {
+    let logs = [(1, 0, 5, true), (2, 0, 9, true), (3, 0, 7, true)];
+    for (level, configs, is_recorded, is_unclean) in [
+        (29, &[][..], true, false),
+        (29, &[ALLOW_UNCLEAN_ELECTION], true, true),
+        (28, &[], false, false),
+    ] {
+        let mut world = world_after_power_cut(configs);
+        let name = FEATURE.to_owned();
+        world.apply(vec![Record::FeatureLevel { name, level }]);
+        assert_eq!(world.run_unclean_recovery(&logs, MUCH_LATER), Some(2));
+        let partition = world.partition("t", 0);
+        let expected = is_recorded.then_some(partition.leader_epoch);
+        assert_eq!(partition.outsider_epoch, expected);
+        assert_eq!(world.is_leader_uncleanly_elected(), is_unclean);
+    }
+}
+
+#[test]
+fn an_operators_election_is_an_outsider_election_only_outside_the_isr() {
+    let mut world = world_with_min_isr_2(&[]);
+    world.restart(1, false);
+    assert_eq!(world.partition("t", 0).leader, Some(broker(2)));
+    world.elect_replica(3, -1).unwrap();
+    assert_eq!(world.partition("t", 0).outsider_epoch, None);
+    let epoch = world.elect_replica(1, -1).unwrap();
+    assert_eq!(world.partition("t", 0).outsider_epoch, Some(epoch));
+}

@@ -274,3 +274,143 @@ fn a_repair_removes_no_records_past_the_lost_offset_range() {
     assert_eq!(skip(Some(12.into()..15.into())), REFUSED_AS_UNFOUNDED);
     assert_eq!(skip(None), REFUSED_AS_UNFOUNDED);
 }
+
+/// An out-of-sync follower whose partition has had an outsider election in `outsider_epoch`. The
+/// leader has long since recovered.
+fn facts_after_outsider_election(
+    outsider_epoch: u16,
+    change: fn(&mut FollowerMetadata),
+) -> ReplicaFacts {
+    let mut facts = follower_facts(None);
+    if let RoleState::Follows { following, .. } = &mut facts.role_state {
+        following.outsider_epoch = Some(outsider_epoch.into());
+        following.membership = IsrMembership::OutOfSync;
+        change(following);
+    }
+    facts
+}
+
+/// Invariant R9. Regression: a replica with a stale high watermark returned after a shorter log had
+/// been elected, and deleted the only copy of acknowledged records.
+#[test]
+fn r9_records_from_before_an_outsider_election_are_set_aside() {
+    use RemovalAction::{Restart, Truncate};
+    use RemovedDataHandling::{Deleted, SetAsideWithWarning};
+    let missed = facts_after_outsider_election(4, |_| {});
+    let aligned_in = |epoch: u16| ReplicaFacts {
+        aligned_epoch: Some(epoch.into()),
+        ..missed
+    };
+    let without_epochs = ReplicaFacts {
+        last_epoch: None,
+        ..missed
+    };
+    let in_sync = facts_after_outsider_election(4, |it| it.membership = IsrMembership::InSync);
+    for (label, facts, is_kept) in [
+        ("an earlier leader was an outsider", missed, true),
+        (
+            "this leader is one",
+            facts_after_outsider_election(5, |_| {}),
+            true,
+        ),
+        ("it followed only before the election", aligned_in(3), true),
+        ("the log has lost its epochs", without_epochs, true),
+        (
+            "the log has records of the outsider",
+            facts_after_outsider_election(3, |_| {}),
+            false,
+        ),
+        ("a leader has confirmed the log since", aligned_in(4), false),
+        ("it is in sync", in_sync, false),
+        ("there was no such election", follower_facts(None), false),
+    ] {
+        let handling = if is_kept {
+            SetAsideWithWarning
+        } else {
+            Deleted
+        };
+        for removal in [Removal::Diverged(25.into()), Removal::LeaderEnds(25.into())] {
+            let verdict = facts.decide_removal(&removal);
+            assert_eq!(verdict, Ok(Truncate(25.into(), handling)), "{label}");
+        }
+        let expected = if is_kept {
+            Truncate(10.into(), SetAsideWithWarning)
+        } else {
+            Restart(40.into(), Deleted)
+        };
+        let verdict = facts.decide_removal(&Removal::BehindLeader(40.into()));
+        assert_eq!(verdict, Ok(expected), "{label}");
+    }
+}
+
+/// Invariant R9: only an unclean election permits the loss of committed records.
+#[test]
+fn r9_an_outsider_election_does_not_turn_off_the_check_for_conflicts() {
+    let cut = |facts: ReplicaFacts| facts.decide_removal(&Removal::Diverged(19.into()));
+    assert_eq!(
+        cut(facts_after_outsider_election(4, |_| {})),
+        Err(RemovalRefusal::Conflict(19.into()))
+    );
+    assert_eq!(
+        cut(facts_after_outsider_election(4, |it| it.unclean_epoch = it.outsider_epoch)),
+        Ok(RemovalAction::Truncate(
+            19.into(),
+            RemovedDataHandling::SetAsideWithWarning
+        ))
+    );
+}
+
+#[test]
+fn a_whole_log_from_before_an_outsider_election_is_set_aside_unless_its_topic_goes() {
+    use RemovedDataHandling::{Deleted, SetAside, SetAsideWithWarning};
+    let outsider_epoch = Some(4.into());
+    let superseded = |is_twin| WholeLogRemoval::Superseded {
+        is_twin,
+        outsider_epoch,
+    };
+    let log = |last_epoch: u16, may_have_records, has_warned_files| WholeLogFacts {
+        last_epoch: Some(last_epoch.into()),
+        may_have_records,
+        has_warned_files,
+    };
+    // An earlier log, a later one, an empty one, and a later one with files that were set aside.
+    let logs = [
+        log(3, true, false),
+        log(4, true, false),
+        log(3, false, false),
+        log(4, true, true),
+    ];
+    for (removal, expected) in [
+        (
+            WholeLogRemoval::Reassigned { outsider_epoch },
+            [SetAsideWithWarning, Deleted, Deleted, SetAside],
+        ),
+        (
+            WholeLogRemoval::Reassigned {
+                outsider_epoch: None,
+            },
+            [Deleted, Deleted, Deleted, SetAside],
+        ),
+        (
+            WholeLogRemoval::Stray { outsider_epoch },
+            [SetAsideWithWarning, SetAside, SetAside, SetAside],
+        ),
+        (
+            superseded(false),
+            [SetAsideWithWarning, SetAside, SetAside, SetAside],
+        ),
+        (superseded(true), [Deleted, Deleted, Deleted, SetAside]),
+        (
+            WholeLogRemoval::Moved { has_copy: true },
+            [Deleted, Deleted, Deleted, SetAside],
+        ),
+        (
+            WholeLogRemoval::TopicDeleted { is_kept: false },
+            [Deleted; 4],
+        ),
+        (WholeLogRemoval::Purged, [Deleted; 4]),
+    ] {
+        let verdicts = logs.map(|log| removal.decide_handling(log).unwrap().0);
+        assert_eq!(verdicts, expected, "{removal:?}");
+    }
+}
