@@ -8,7 +8,7 @@ mod fetch;
 pub(super) mod find;
 mod format;
 mod group;
-mod json;
+pub(crate) mod json;
 mod ledger;
 mod lookup;
 mod member;

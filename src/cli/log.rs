@@ -55,6 +55,10 @@ pub(super) struct Dump {
     /// Print a table, or one JSON object per line
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     output: OutputFormat,
+    /// Print only the records of segments, with all their bytes, as input for `ottla produce --input
+    /// json`; this includes the records of aborted transactions
+    #[arg(long, conflicts_with_all = ["records", "output"])]
+    for_produce: bool,
 }
 
 /// The kind of a file.
@@ -92,7 +96,7 @@ fn dump_files(dump: &Dump) -> Result<()> {
     let mut failed = 0;
     for file in &dump.files {
         sink.open(file);
-        if let Err(error) = dump_file(file, dump.records, &mut sink) {
+        if let Err(error) = dump_file(file, dump, &mut sink) {
             sink.flush()?;
             // A closed pipe stops the whole command, whereas damage stops only the dump of this
             // file.
@@ -113,7 +117,8 @@ fn dump_files(dump: &Dump) -> Result<()> {
     Ok(())
 }
 
-fn dump_file(path: &Path, records: bool, sink: &mut Sink) -> Result<()> {
+fn dump_file(path: &Path, dump: &Dump, sink: &mut Sink) -> Result<()> {
+    let records = dump.records;
     let mut file = File::open(path)?;
     let size = file.metadata()?.len();
     let mut start = Vec::new();
@@ -123,8 +128,11 @@ fn dump_file(path: &Path, records: bool, sink: &mut Sink) -> Result<()> {
         .and_then(|name| name.to_str())
         .unwrap_or_default();
     let kind = kind_of(name, &start)?;
-    if kind == Kind::Batches {
-        return batches::dump(&start, file, size, records, sink);
+    match (kind, dump.for_produce) {
+        (Kind::Batches, false) => return batches::dump(&start, file, size, records, sink),
+        (Kind::Batches, true) => return batches::dump_for_produce(&start, file, size, sink),
+        (_, true) => bail!("--for-produce reads only a partition's *.log and *.aside files"),
+        (_, false) => {}
     }
     if size > SMALL_FILE_SIZE_MAX {
         bail!("the file has {size} bytes, which is too large for a file of this kind");

@@ -70,8 +70,6 @@ pub(super) fn write_decoded_json(
 
 /// The serializable form of a record.
 pub(super) fn json_of(record: &Shown<'_>) -> impl Serialize {
-    let (key, key_base64) = text_or_base64(record.key);
-    let (value, value_base64) = text_or_base64(record.value);
     RecordJson {
         topic: record.topic,
         partition: record.partition,
@@ -83,15 +81,7 @@ pub(super) fn json_of(record: &Shown<'_>) -> impl Serialize {
         } else {
             "CreateTime"
         },
-        key,
-        key_base64,
-        value,
-        value_base64,
-        headers: record
-            .headers
-            .iter()
-            .map(|&(name, value)| HeaderJson::new(name, value))
-            .collect(),
+        content: ContentJson::new(record.key, record.value, record.headers.iter().copied()),
     }
 }
 
@@ -103,6 +93,13 @@ struct RecordJson<'a> {
     leader_epoch: i32,
     timestamp: i64,
     timestamp_type: &'static str,
+    #[serde(flatten)]
+    content: ContentJson<'a>,
+}
+
+/// A record's key, value and headers, in a form that keeps all their bytes.
+#[derive(Serialize)]
+pub(crate) struct ContentJson<'a> {
     key: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
@@ -110,6 +107,26 @@ struct RecordJson<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
     headers: Vec<HeaderJson<'a>>,
+}
+
+impl<'a> ContentJson<'a> {
+    pub(crate) fn new(
+        key: Option<&'a [u8]>,
+        value: Option<&'a [u8]>,
+        headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    ) -> Self {
+        let (key, key_base64) = text_or_base64(key);
+        let (value, value_base64) = text_or_base64(value);
+        Self {
+            key,
+            key_base64,
+            value,
+            value_base64,
+            headers: headers
+                .map(|(name, value)| HeaderJson::new(name, value))
+                .collect(),
+        }
+    }
 }
 
 #[derive(Serialize)]

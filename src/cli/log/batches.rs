@@ -8,6 +8,7 @@ use ottla_storage::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 use serde::Serialize;
 
 use super::sink::{Line, Sink};
+use crate::consume::json::ContentJson;
 use crate::output::optional;
 use crate::value::rfc3339;
 
@@ -156,6 +157,17 @@ impl Line for RecordLine {
     }
 }
 
+/// A record as `ottla consume --json` prints it, without the topic and the partition, which a
+/// segment does not name.
+#[derive(Serialize)]
+struct InputLine<'a> {
+    offset: i64,
+    leader_epoch: i32,
+    timestamp: i64,
+    #[serde(flatten)]
+    content: ContentJson<'a>,
+}
+
 /// Dumps the batches one by one. `start` holds the bytes that were already read from the file.
 pub(super) fn dump(
     start: &[u8],
@@ -163,6 +175,52 @@ pub(super) fn dump(
     size: u64,
     records: bool,
     sink: &mut Sink,
+) -> Result<()> {
+    for_each_batch(start, file, size, |position, batch| {
+        sink.line(&BatchLine::of(position, batch))?;
+        if records {
+            dump_records(batch, sink)?;
+        }
+        Ok(())
+    })
+}
+
+/// Prints the producers' records, and leaves out the markers of transactions.
+pub(super) fn dump_for_produce(
+    start: &[u8],
+    file: impl Read,
+    size: u64,
+    sink: &mut Sink,
+) -> Result<()> {
+    for_each_batch(start, file, size, |_, batch| {
+        let header = batch.header();
+        let at = || format!("batch at offset {}", header.base_offset());
+        if !batch.is_crc_valid() {
+            bail!("the {} is damaged", at());
+        }
+        if header.attributes().is_control() {
+            return Ok(());
+        }
+        for record in &batch.records(RECORDS_SIZE_MAX).with_context(at)? {
+            let record = record.with_context(at)?;
+            let headers = record.headers.into_iter().map(|it| (it.key, it.value));
+            sink.bare_json(&InputLine {
+                offset: record.offset.get(),
+                leader_epoch: LeaderEpoch::to_wire(header.leader_epoch()),
+                timestamp: record.timestamp.as_millis(),
+                content: ContentJson::new(record.key, record.value, headers),
+            })?;
+        }
+        Ok(())
+    })
+}
+
+/// Calls `visit` with each batch and its position in the file.
+fn for_each_batch(
+    start: &[u8],
+    file: impl Read,
+    size: u64,
+    mut visit: impl FnMut(u64, &BatchView<'_>) -> Result<()>,
 ) -> Result<()> {
     let mut input = std::io::BufReader::new(start.chain(file));
     let mut position = 0;
@@ -179,10 +237,7 @@ pub(super) fn dump(
         }
         read_up_to(&mut input, &mut batch, header.size() - HEADER_SIZE)?;
         let view = BatchView::parse(&batch).with_context(at)?;
-        sink.line(&BatchLine::of(position, &view))?;
-        if records {
-            dump_records(&view, sink)?;
-        }
+        visit(position, &view)?;
         position += batch_size;
     }
     Ok(())

@@ -58,19 +58,21 @@ impl Sink {
 
     pub(super) fn line<L: Line>(&mut self, line: &L) -> anyhow::Result<()> {
         match self.format {
-            OutputFormat::Table => self.row(line),
+            OutputFormat::Table => self.row(line).map_err(classify),
             OutputFormat::Json => {
                 let line = JsonLine {
                     file: &self.file,
                     kind: L::KIND,
                     line,
                 };
-                serde_json::to_writer(&mut self.out, &line)
-                    .map_err(io::Error::from)
-                    .and_then(|()| self.out.write_all(b"\n"))
+                write_json_line(&mut self.out, &line)
             }
         }
-        .map_err(classify)
+    }
+
+    /// Writes a JSON line without the fields `file` and `kind`, whatever the format is.
+    pub(super) fn bare_json(&mut self, line: &impl Serialize) -> anyhow::Result<()> {
+        write_json_line(&mut self.out, line)
     }
 
     fn row<L: Line>(&mut self, line: &L) -> io::Result<()> {
@@ -104,4 +106,11 @@ impl Sink {
     pub(super) fn flush(&mut self) -> anyhow::Result<()> {
         self.out.flush().map_err(classify)
     }
+}
+
+fn write_json_line(out: &mut Stdout, line: &impl Serialize) -> anyhow::Result<()> {
+    serde_json::to_writer(&mut *out, line)
+        .map_err(io::Error::from)
+        .and_then(|()| out.write_all(b"\n"))
+        .map_err(classify)
 }
