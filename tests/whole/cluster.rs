@@ -17,6 +17,7 @@ mod lost_metadata;
 mod members;
 mod moves;
 mod recovery;
+mod set_aside;
 mod zones;
 
 use ottla::wire::error_code::ErrorCode;

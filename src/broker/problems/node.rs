@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use ottla_metadata::MetadataImage;
 use ottla_metadata::ids::Location;
+use ottla_metadata::{MetadataImage, TopicId};
+use ottla_storage::log_dir::NotedOffsets;
 use ottla_telemetry::clock;
 use ottla_telemetry::facts::{descriptor_problem, open_descriptors, space_problem};
 use ottla_telemetry::listing::listed;
@@ -85,6 +86,39 @@ pub(super) fn logs_in_doubt_problem(broker: &Broker, image: &MetadataImage) -> O
         Problem::new(Code::RecordsInDoubt, message)
             .affecting("partition", named.map(|(name, _)| name)),
     )
+}
+
+/// This blocks on the disks. A deleted topic counts until it is purged, because it can be restored.
+pub(super) fn records_set_aside_problem(broker: &Broker) -> Option<Problem> {
+    let image = broker.metadata.image();
+    let directories = broker.replicas.directories().iter();
+    let noted = directories
+        .filter(|dir| broker.replicas.answers(dir))
+        .flat_map(|dir| dir.noted_records());
+    let mut names = Vec::new();
+    let mut places = Vec::new();
+    for records in noted {
+        let Some(topic) = image.existing_or_kept(TopicId::new(records.key.log.uuid())) else {
+            continue;
+        };
+        let name = format!("{}-{}", topic.name(), records.key.partition);
+        let NotedOffsets { start, end } = records.offsets;
+        let offsets = match end {
+            Some(end) => format!("offsets {start} to {}", end.saturating_sub(1)),
+            None => format!("from offset {start}"),
+        };
+        places.push(format!("{name} {offsets} in {}", records.dir.display()));
+        names.push(name);
+    }
+    if names.is_empty() {
+        return None;
+    }
+    names.dedup();
+    let message = format!(
+        "an election may have left out acknowledged records, which this broker has set aside: {}",
+        listed(places)
+    );
+    Some(Problem::new(Code::RecordsSetAside, message).affecting("partition", names))
 }
 
 pub(super) fn replica_problems(broker: &Broker) -> Vec<Problem> {

@@ -369,6 +369,11 @@ codes! {
         SignInFailing "sign-in-failing"
             "check that the node reaches the provider, and compare the oidc.* settings with the client's registration; see \
              docs/company-login.md";
+        /// A replica had records that its leader lacks, after an election from outside the ISR and
+        /// the ELR. They may have been acknowledged, so the replica has set them aside. The message
+        /// names their offsets and their directory.
+        RecordsSetAside "records-set-aside"
+            "copy the files within a day, and produce the records that you need again; see \"Records were set aside\" in docs/disks.md";
     }
 }
 

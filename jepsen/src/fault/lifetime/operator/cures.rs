@@ -93,10 +93,10 @@ impl Operator<'_> {
         } else if !is_thorough {
             return Ok(problems);
         }
-        // Any power failure can leave a partition's only replica in doubt, and only time ends that
-        // warning.
-        let curable =
-            items(&reply.json["problems"]).filter(|one| one["code"] != "records-in-doubt");
+        // Any power failure can leave a partition's only replica in doubt, or make a replica set
+        // records aside, and only time ends those warnings.
+        let curable = items(&reply.json["problems"])
+            .filter(|one| one["code"] != "records-in-doubt" && one["code"] != "records-set-aside");
         // If a partition needs all of its replicas, it rightly depends on every rack.
         let curable = curable
             .filter(|one| one["code"] != "rack-critical" || !self.plan.needs_every_replica());
