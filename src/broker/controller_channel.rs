@@ -8,12 +8,14 @@
 //!   `ControllerService`, like calls from other nodes.
 //! - A call that reached no controller is retried until its timeout. A call that may have had an
 //!   effect is not retried.
+//! - While a write to this node's quorum log hangs, the node cannot learn of a new leader. It then
+//!   asks the other members if the leader that it knows fails or is silent.
 //! - The connections run on the quorum's Tokio runtime, so that one busy data core cannot delay the
 //!   calls of other threads.
 
 use std::error::Error;
 use std::fmt;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -45,7 +47,7 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// has changed. An answer may still come, because the request itself may have caused the change, as
 /// `TransferQuorum` does.
 const RESPONSE_TIMEOUT_AFTER_LEADER_CHANGE: Duration = Duration::from_secs(2);
-/// After a write to its log has taken this long, the quorum's leader may have been replaced.
+/// After a write to its quorum log has taken this long, a node may have missed an election.
 const HANGING_WRITE_AGE_MIN: Duration = Duration::from_secs(1);
 /// The value of `Inner::leader_hint` when no `NotController` answer has suggested a leader to try
 /// next.
@@ -295,52 +297,66 @@ impl Inner {
     ) -> Result<Answered, Unanswered> {
         let deadline = clock::mono().saturating_add(within);
         let mut backoff = BACKOFF;
+        let mut failed = None;
         loop {
-            match self.call_once(call, deadline).await? {
-                AttemptOutcome::Answered(answered) => return Ok(answered),
-                AttemptOutcome::Retry if self.is_stopping.load(Ordering::Relaxed) => {
-                    return Err(Unanswered::NoController);
-                }
-                AttemptOutcome::Retry => {}
+            let target = self.choose_target(failed.filter(|_| self.may_have_missed_election()));
+            failed = target.as_ref().map(|it| members::node_id(it.leader));
+            if let Some(target) = target
+                && let AttemptOutcome::Answered(answered) =
+                    self.call_once(call, target, deadline).await?
+            {
+                return Ok(answered);
             }
             let pause = backoff.fail();
-            if deadline.since(clock::mono()) <= pause {
+            if self.is_stopping.load(Ordering::Relaxed) || deadline.since(clock::mono()) <= pause {
                 return Err(Unanswered::NoController);
             }
             tokio::time::sleep(pause).await;
         }
     }
 
+    fn may_have_missed_election(&self) -> bool {
+        self.quorum.write_age() >= HANGING_WRITE_AGE_MIN
+    }
+
+    /// Calls `target`. If it is silent while this node may have missed an election, the broker's own
+    /// call also goes to the other members in turn, until one answers as the controller. A client's
+    /// request does not, because it must not take effect twice.
     async fn call_once(
         &self,
         call: &Call,
+        target: Target,
         deadline: MonoMillis,
     ) -> Result<AttemptOutcome, Unanswered> {
-        let Some(target) = self.choose_target(true) else {
-            return Ok(AttemptOutcome::Retry);
-        };
-        if target.peer.is_some() {
-            return self.call_target(call, target, deadline).await;
+        let silent = members::node_id(target.leader);
+        let mut first = pin!(self.call_target(call, target, deadline));
+        if matches!(call, Call::Forward(_)) {
+            return first.await;
         }
-        tokio::select! {
-            biased;
-            outcome = self.call_target(call, target, deadline) => outcome,
-            answered = self.call_successor(call, deadline) => Ok(AttemptOutcome::Answered(answered)),
-        }
-    }
-
-    /// Calls the other members while a write to this node's log hangs, until one answers as the
-    /// controller. They replace a leader whose disk hangs, and that leader cannot learn of it.
-    async fn call_successor(&self, call: &Call, deadline: MonoMillis) -> Answered {
         loop {
-            if self.quorum.write_age() >= HANGING_WRITE_AGE_MIN
-                && let Some(target) = self.choose_target(false)
-                && let Ok(AttemptOutcome::Answered(answered)) =
-                    self.call_target(call, target, deadline).await
-            {
-                return answered;
+            if let Ok(outcome) = tokio::time::timeout(LEADER_CHECK_INTERVAL, &mut first).await {
+                return outcome;
             }
-            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+            if !self.may_have_missed_election() {
+                continue;
+            }
+            let other = self.choose_target(Some(silent));
+            let Some(other) = other.filter(|it| it.peer.is_some()) else {
+                continue;
+            };
+            tokio::select! {
+                biased;
+                outcome = &mut first => return match outcome {
+                    // The second call may have had an effect.
+                    Ok(AttemptOutcome::Retry) => Err(Unanswered::OutcomeUnknown),
+                    outcome => outcome,
+                },
+                outcome = self.call_target(call, other, deadline) => {
+                    if matches!(outcome, Ok(AttemptOutcome::Answered(_))) {
+                        return outcome;
+                    }
+                }
+            }
         }
     }
 
@@ -427,12 +443,14 @@ impl Inner {
     /// 2. The leader that this node knows.
     /// 3. The other members, in rotation. A node that was removed from the quorum needs this,
     ///    because it no longer learns of new leaders.
-    fn choose_target(&self, may_be_local: bool) -> Option<Target> {
+    ///
+    /// The node `except` is never chosen.
+    fn choose_target(&self, except: Option<NodeId>) -> Option<Target> {
         let metrics = self.quorum.metrics();
         let hint = self.leader_hint.swap(NO_LEADER_HINT, Ordering::Relaxed);
         let hint = u64::try_from(hint).ok().map(NodeId);
-        let is_other = |node: &NodeId| *node != metrics.node;
-        let can_lead = |node: &NodeId| is_other(node) || may_be_local;
+        let is_allowed = |node: &NodeId| Some(*node) != except;
+        let is_other = |node: &NodeId| *node != metrics.node && is_allowed(node);
         let anybody = || {
             let members = metrics.voters.keys().chain(metrics.observers.keys());
             let others: Vec<_> = members.copied().filter(is_other).collect();
@@ -441,7 +459,7 @@ impl Inner {
         };
         let known = hint
             .filter(is_other)
-            .or_else(|| metrics.leader.filter(can_lead));
+            .or_else(|| metrics.leader.filter(is_allowed));
         let node = known.or_else(anybody)?;
         let leader = i32::try_from(node.0).ok().and_then(BrokerId::from_wire)?;
         if node == metrics.node {

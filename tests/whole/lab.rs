@@ -173,18 +173,35 @@ impl Lab {
     /// Starts a fourth node as the only controller, and makes the lab's nodes its brokers. All four
     /// get these flags.
     pub(crate) fn start_separate_controller(&mut self, flags: &[&str]) -> NodeProcess {
-        let peers = format!("9@{}", free_address());
+        let [controller] = self.start_separate_controllers([9], flags);
+        controller
+    }
+
+    /// Like [`Self::start_separate_controller`], with a controller for each of `ids`.
+    pub(crate) fn start_separate_controllers<const N: usize>(
+        &mut self,
+        ids: [i32; N],
+        flags: &[&str],
+    ) -> [NodeProcess; N] {
+        let peers = ids.map(|id| format!("{id}@{}", free_address())).join(",");
         for id in IDS {
             let command = self.command(id, &peers).arguments(flags);
             self.commands[at(id)] = command.arguments(["--roles", "broker"]);
         }
-        NodeCommand::new(OTTLA)
-            .arguments(["node", "start", "--http", "127.0.0.1:0", "--data"])
-            .arguments([self.path("controller")])
-            .arguments(["--id", "9", "--peers", &peers, "--roles", "controller"])
-            .arguments(flags)
-            .start()
-            .unwrap()
+        let mut controllers = ids.map(|id| {
+            NodeCommand::new(OTTLA)
+                .arguments(["node", "start", "--http", "127.0.0.1:0", "--data"])
+                .arguments([self.path(&format!("controller-{id}"))])
+                .arguments(["--id", &id.to_string(), "--peers", &peers])
+                .arguments(["--roles", "controller"])
+                .arguments(flags)
+                .spawn()
+                .unwrap()
+        });
+        for controller in &mut controllers {
+            controller.wait_until_ready().unwrap();
+        }
+        controllers
     }
 
     /// Starts all nodes, or restarts them on their data, with one listener of `protocol` and these

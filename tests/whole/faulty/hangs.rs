@@ -8,12 +8,13 @@ use std::time::Duration;
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla::wire::messages::metadata::MetadataRequest;
+use ottla_jepsen::launch::NodeProcess;
 use rustix::process::Signal;
 
 use crate::lab::client::Client;
 use crate::lab::records::{PRODUCE_VERSION, batch, produce_request};
 use crate::lab::run::{against, run_against, signal};
-use crate::lab::{IDS, Lab, assert_says, until};
+use crate::lab::{IDS, Lab, assert_says, until, until_answer};
 use crate::repair::{create, shown, until_in_sync};
 use crate::share::member::Member;
 
@@ -253,4 +254,80 @@ fn a_leader_that_is_alone_in_its_isr_is_not_replaced_for_a_hang() {
     lab.until_serves(2);
     while_it_hangs(&lab, || assert_eq!(shown(&lab, 1).unwrap().leader, -1));
     assert!(recover(&lab, change, &[2, LEADER]).contains(&"alone".to_owned()));
+}
+
+/// The quorum's leader, as broker 1 knows it.
+fn active_controller(lab: &Lab) -> Option<i32> {
+    let status = run_against(&lab.address(1).to_string(), "quorum status", "").stdout();
+    status.lines().find_map(|line| {
+        let mut words = line.split_whitespace();
+        let id = words.next()?.parse().ok()?;
+        (words.next() == Some("leader")).then_some(id)
+    })
+}
+
+/// Invariant N4. Regression: the leader could not store the result of the quorum's election, so it
+/// kept calling the old controller. Its session expired at the new one, which elected the follower.
+///
+/// `remove` returns the old controller if its process still exists.
+fn assert_wait_survives(remove: fn(NodeProcess) -> Option<NodeProcess>) {
+    const CONTROLLERS: [i32; 3] = [7, 8, 9];
+    let mut lab = machines();
+    let short_session = [
+        "--config",
+        "broker.session.timeout.ms=4000",
+        "--config",
+        "broker.heartbeat.interval.ms=500",
+    ];
+    let mut controllers = Vec::from(lab.start_separate_controllers(CONTROLLERS, &short_session));
+    lab.start_all();
+    create(&lab, &[LEADER, 2], &[("min.insync.replicas", "2")]);
+    lab.until_written(LEADER);
+    lab.stop(2);
+    until_in_sync(&lab, &[LEADER]);
+    let mut client = lab.connect(LEADER);
+    assert_eq!(write(&mut client, "alone", 30_000).0, ErrorCode::None);
+    let change = hang(&lab, &[LEADER]);
+    let leader = |lab: &Lab| shown(lab, 1).unwrap().leader;
+    until("the leader is fenced", || leader(&lab) == -1);
+    lab.spawn(2);
+    lab.until_serves(2);
+
+    let old = until_answer(|| active_controller(&lab), Option::is_some);
+    let position = CONTROLLERS.iter().position(|id| Some(*id) == old);
+    let _frozen = remove(controllers.remove(position.unwrap()));
+    until_answer(
+        || active_controller(&lab),
+        |new| new.is_some() && *new != old,
+    );
+    // This is longer than the session that the new controller grants at its start.
+    for _ in 0..55 {
+        assert_eq!(leader(&lab), -1);
+        park_timeout(Duration::from_millis(100));
+    }
+    assert!(recover(&lab, change, &[2, LEADER]).contains(&"alone".to_owned()));
+}
+
+#[test]
+fn the_wait_for_a_hung_leader_survives_a_stop_of_the_controller() {
+    assert_wait_survives(|controller| {
+        assert!(controller.stop().unwrap().success());
+        None
+    });
+}
+
+#[test]
+fn the_wait_for_a_hung_leader_survives_a_kill_of_the_controller() {
+    assert_wait_survives(|controller| {
+        controller.kill().unwrap();
+        None
+    });
+}
+
+#[test]
+fn the_wait_for_a_hung_leader_survives_a_frozen_controller() {
+    assert_wait_survives(|controller| {
+        signal(controller.id(), Signal::STOP);
+        Some(controller)
+    });
 }
