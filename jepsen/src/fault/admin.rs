@@ -62,18 +62,19 @@ impl Shared {
         ))
     }
 
-    /// Asks a node to move its replicas of the log workload to one of its directories.
+    /// Asks a node to move its replicas of these partitions of the log workload to a directory.
     pub(super) async fn move_to_directory(
         &self,
         node: i32,
         path: &Path,
+        partitions: Vec<i32>,
     ) -> Result<(), OperationError> {
         let request = AlterReplicaLogDirsRequest {
             dirs: vec![AlterReplicaLogDir {
                 path: path.to_string_lossy(),
                 topics: vec![AlterReplicaLogDirTopic {
                     name: TOPIC.into(),
-                    partitions: (0..).take(self.keys.len()).collect(),
+                    partitions,
                 }],
             }],
         };

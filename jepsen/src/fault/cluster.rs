@@ -24,7 +24,7 @@ use super::damage;
 use super::guard::{Guard, Made};
 use super::network::{Network, NetworkKind};
 use super::node_log::NodeLog;
-use super::plan::{Build, Disk};
+use super::plan::{Absence, Build, Disk};
 use crate::rng::Rng;
 use crate::{lossy, relay};
 
@@ -98,6 +98,8 @@ struct Node {
     has_failed_disk: bool,
     /// The page cache of its last process is gone.
     has_lost_power: bool,
+    /// How it lacks its second disk from its next start on.
+    absence: Option<Absence>,
     log: NodeLog,
 }
 
@@ -133,6 +135,7 @@ impl Cluster {
                 is_stopping: false,
                 has_failed_disk: false,
                 has_lost_power: false,
+                absence: None,
                 log: NodeLog::create(log).context("create a node's log")?,
             };
             Ok((id, node))
@@ -233,6 +236,51 @@ impl Cluster {
         Ok(())
     }
 
+    /// Takes a node's second disk away from its next start on. `None` returns the disk.
+    pub(super) fn set_absence(&mut self, id: i32, absence: Option<Absence>) -> Result<()> {
+        self.nodes.get_mut(&id).context("no such node")?.absence = absence;
+        Ok(())
+    }
+
+    /// Whether a node's next start will be without its second disk.
+    pub(super) fn lacks_disk(&self, id: i32) -> bool {
+        let node = self.nodes.get(&id);
+        node.is_some_and(|node| node.absence.is_some())
+    }
+
+    /// Whether a node's next start will be without a disk that has a log of this topic.
+    pub(super) fn will_lack_logs_of(&self, id: i32, topic: &str) -> bool {
+        let [_, second] = node_data(&self.options.dir, id);
+        let mut entries = fs::read_dir(second).into_iter().flatten().flatten();
+        self.lacks_disk(id)
+            && entries.any(|entry| entry.file_name().to_string_lossy().starts_with(topic))
+    }
+
+    /// Exchanges the second disk of a node that is down for an empty directory, or the reverse, if
+    /// its absence requires that.
+    fn mount_or_unmount(&self, id: i32) -> Result<()> {
+        let node = self.nodes.get(&id).context("no such node")?;
+        let unmounted = unmounted_dir(&self.options.dir, id);
+        let must_be_unmounted = node.absence == Some(Absence::Unmounted);
+        if unmounted.exists() == must_be_unmounted {
+            return Ok(());
+        }
+        ensure!(
+            !node.has_lost_power,
+            "a lossy disk would undo the exchange after a power cut"
+        );
+        self.settle_disk(id)?;
+        let [_, mount_point] = node_data(&self.options.dir, id);
+        if must_be_unmounted {
+            fs::rename(&mount_point, &unmounted)?;
+            fs::create_dir(&mount_point)?;
+        } else {
+            remove_dir(&mount_point)?;
+            fs::rename(&unmounted, &mount_point)?;
+        }
+        Ok(())
+    }
+
     /// Starts a process that has the disk and the address of `id`, and calls itself node
     /// `identity`.
     fn start_as(&mut self, id: i32, identity: i32) -> Result<()> {
@@ -240,6 +288,7 @@ impl Cluster {
             return Ok(());
         }
         self.read_log(id)?;
+        self.mount_or_unmount(id)?;
         let peers = match self.options.controllers.as_slice() {
             [] => self.ids(),
             controllers => controllers.to_vec(),
@@ -288,6 +337,7 @@ impl Cluster {
                 identity,
                 &peers,
                 has_relay,
+                node.absence,
             )),
         };
         // A node would read such a variable as a setting, but only the run's options may apply.
@@ -664,6 +714,11 @@ fn backup_dir(dir: &Path, id: i32) -> PathBuf {
     dir.join(format!("node-{id}.backup"))
 }
 
+/// The contents of a node's second disk while that is not mounted.
+fn unmounted_dir(dir: &Path, id: i32) -> PathBuf {
+    dir.join(format!("node-{id}.unmounted"))
+}
+
 /// The directory with the synced contents of a node's lossy disk.
 fn durable_dir(dir: &Path, id: i32) -> PathBuf {
     dir.join(DURABLE).join(id.to_string())
@@ -681,14 +736,17 @@ fn arguments(
     identity: i32,
     peers: &[i32],
     has_relay: bool,
+    absence: Option<Absence>,
 ) -> Vec<String> {
     let id_text = identity.to_string();
     let mut arguments: Vec<String> = ["node", "start", "--id", &id_text]
         .map(str::to_owned)
         .into();
     let mut add = |flag: &str, value: String| arguments.extend([flag.to_owned(), value]);
-    for data in node_data(&options.dir, id) {
-        add("--data", data.display().to_string());
+    let [first, second] = node_data(&options.dir, id);
+    add("--data", first.display().to_string());
+    if absence != Some(Absence::LeftOut) {
+        add("--data", second.display().to_string());
     }
     let addresses = network.addresses();
     if let Some(at) = addresses.get(&id) {

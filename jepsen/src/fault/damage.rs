@@ -56,7 +56,7 @@ pub(super) fn damage(
     let mut logs = Vec::new();
     let mut own = Vec::new();
     for dir in data {
-        for path in entries(dir)? {
+        for path in entries(dir)?.into_iter().filter(|path| !is_stray(path)) {
             if path.join("partition.metadata").exists() {
                 logs.push(path);
             } else {
@@ -128,6 +128,11 @@ fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
     paths.retain(|path| !RESERVES.contains(&name(path)));
     paths.sort_unstable();
     Ok(paths)
+}
+
+/// Whether a directory is a log that its node has set aside, and no longer reads.
+pub(super) fn is_stray(path: &Path) -> bool {
+    name(path).contains("-stray")
 }
 
 /// The files at or below a path, without those that a node has set aside.

@@ -23,7 +23,7 @@ use super::companion::Companion;
 use super::plan::{Role, Step, Who};
 use super::run::{RECOVER_WITHIN, unrecovered_problem};
 use super::scenario::met;
-use super::shared::Shared;
+use super::shared::{Shared, TOPIC};
 use crate::history::{Datum, Key, Verb};
 use crate::rng::Rng;
 
@@ -156,9 +156,11 @@ impl Nemesis {
                 this.shared.meet(met::OLDER_DIRECTORY);
                 this.cluster.borrow_mut().restore(id)
             })?,
-            Step::Start(who) => self.each(*who, "start", |this, id| {
-                this.cluster.borrow_mut().start_node(id)
+            Step::RemoveDisk(who, absence) => self.each(*who, absence.name(), |this, id| {
+                this.cluster.borrow_mut().set_absence(id, Some(*absence))
             })?,
+            Step::ReturnDisk(who) => self.return_disk(*who)?,
+            Step::Start(who) => self.start_nodes(*who)?,
             Step::Pause(who) => {
                 self.each(*who, "pause", |this, id| {
                     this.cluster.borrow_mut().pause(id)
@@ -220,7 +222,10 @@ impl Nemesis {
             }
             Step::Move => self.move_partitions().await,
             Step::MoveBack => self.move_back().await,
-            Step::MoveToDirectory(who, number) => self.move_to_directory(*who, *number).await,
+            Step::MoveToDirectory(who, number) => {
+                self.move_to_directory(*who, *number, |_| true).await;
+            }
+            Step::SpreadOverDisks => self.spread_over_disks().await,
             Step::Downgrade => self.downgrade().await?,
             Step::Install(who, build) => self.install(&self.nodes(*who), *build)?,
             Step::Grow => self.grow().await?,
@@ -230,6 +235,7 @@ impl Nemesis {
                 }
             }
             Step::Mend => {
+                self.return_disks_in_turn().await?;
                 self.record("mend", Datum::Nil);
                 self.cluster.borrow_mut().mend()?;
                 self.finish_repairs().await?;
@@ -241,6 +247,16 @@ impl Nemesis {
             }
         }
         Ok(())
+    }
+
+    fn start_nodes(&mut self, who: Who) -> Result<()> {
+        self.each(who, "start", |this, id| {
+            let mut cluster = this.cluster.borrow_mut();
+            if cluster.has_ended(id)? && cluster.will_lack_logs_of(id, TOPIC) {
+                this.shared.meet(met::MISSING_DISK);
+            }
+            cluster.start_node(id)
+        })
     }
 
     fn record(&self, name: &'static str, what: Datum) {

@@ -35,7 +35,7 @@ pub enum Fault {
     Disk,
     /// The wall clock of a node jumps.
     Clock,
-    /// Orderly stops, and nodes that come back without their data.
+    /// Orderly stops, and nodes that come back without their data or without a disk.
     Maintenance,
     /// Partitions move to other nodes.
     Move,
@@ -158,6 +158,26 @@ impl Disk {
     }
 }
 
+/// How a node comes to run without its second disk, which holds only partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Absence {
+    /// `--data` does not list the directory.
+    LeftOut,
+    /// An empty directory stands in for the disk, as beneath a mount point. Whatever the node
+    /// writes to this stand-in is gone when the disk returns.
+    Unmounted,
+}
+
+impl Absence {
+    /// The fault's name in histories.
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::LeftOut => "leave-out-disk",
+            Self::Unmounted => "unmount-disk",
+        }
+    }
+}
+
 /// Which program a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Build {
@@ -195,6 +215,12 @@ pub(super) enum Step {
     BackUp(Who),
     /// Replaces the data of nodes that are down with that copy.
     Restore(Who),
+    /// The nodes lack their second disks from their next start on. `Mend` returns the disks, to one
+    /// node at a time.
+    RemoveDisk(Who, Absence),
+    /// The nodes have their second disks again from their next start on. Several stand-ins must not
+    /// vanish together, because they may hold every copy of a record.
+    ReturnDisk(Who),
     Start(Who),
     Pause(Who),
     Resume(Who),
@@ -230,6 +256,9 @@ pub(super) enum Step {
     MoveBack,
     /// Moves the workload's replicas on these nodes to the data directory with this number.
     MoveToDirectory(Who, usize),
+    /// Moves all replicas of every second partition of the workload to the nodes' second disks, and
+    /// the others to their first disks.
+    SpreadOverDisks,
     /// Lowers the feature level to the first one, and waits until an older release can open every
     /// node's metadata.
     Downgrade,
@@ -394,6 +423,27 @@ mod tests {
         let steps = drawn(&Fault::ALL, 1, 1);
         assert!(!steps.is_empty());
         assert!(!steps.iter().any(|step| matches!(step, Step::Cut(..))));
+    }
+
+    /// Records that only stand-ins hold are lost with them, and no product could prevent that.
+    #[test]
+    fn several_stand_ins_never_vanish_together() {
+        let mut returns = 0;
+        let mut has_several_stand_ins = false;
+        for step in (0..200).flat_map(|seed| drawn(&Fault::ALL, 3, seed)) {
+            match step {
+                Step::RemoveDisk(who, absence) => {
+                    has_several_stand_ins =
+                        absence == Absence::Unmounted && !matches!(who, Who::At(_));
+                }
+                Step::ReturnDisk(_) => {
+                    assert!(!has_several_stand_ins);
+                    returns += 1;
+                }
+                _ => {}
+            }
+        }
+        assert!(returns > 0);
     }
 
     #[test]

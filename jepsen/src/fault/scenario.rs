@@ -1,7 +1,7 @@
 //! The named scenarios: the steps of each one, and the events that a run of it needs to be
 //! conclusive.
 
-use super::plan::{Build, Disk, Draft, Fault, Role, Step, Traffic, Who};
+use super::plan::{Absence, Build, Disk, Draft, Fault, Role, Step, Traffic, Who};
 use crate::lossy::HANGS_AT;
 use crate::relay::Order;
 
@@ -41,6 +41,8 @@ pub mod met {
     pub const POWER_CUT: &str = "power cuts";
     /// A node came back without its data.
     pub const NEW_DISK: &str = "new disks";
+    /// A node started without a disk that held logs of the workload.
+    pub const MISSING_DISK: &str = "starts without a disk";
     /// A file got a flipped bit or a zeroed sector, or was shortened or removed.
     pub const DAMAGED_FILE: &str = "damaged files";
     /// A scrub found all logs of a node intact after its files had been damaged.
@@ -384,6 +386,23 @@ pub const ALL: &[Scenario] = &[
         faults: &[Fault::Maintenance, Fault::Kill],
         must_meet: &[met::NEW_DISK],
         draw: replaced_node,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "missing-disk",
+        about: "one node runs without its second disk for a while, also after all nodes have stopped or died",
+        faults: &[Fault::Maintenance, Fault::Move, Fault::Kill],
+        must_meet: &[met::MISSING_DISK],
+        draw: missing_disk,
+        ..DEFAULT
+    },
+    Scenario {
+        name: "missing-disks",
+        about: "all nodes, or all but one, stop or die, run without their second disks for a while, and get them back",
+        faults: &[Fault::Maintenance, Fault::Move, Fault::Kill],
+        must_meet: &[met::MISSING_DISK],
+        weight: 2,
+        draw: missing_disks,
         ..DEFAULT
     },
     Scenario {
@@ -923,6 +942,74 @@ fn replaced_node(draft: &mut Draft<'_>) {
     draft.step(Step::Order([role, Role::Any]));
     draft.step(Step::Kill(A)).step(Step::Wipe(A)).wait(0, 3000);
     draft.step(Step::Start(A)).step(Step::AwaitWhole);
+}
+
+/// Puts half of the workload on the second disks. A replica that is copied again while a disk is
+/// missing stays on the first disk, so the second ones would otherwise soon be empty.
+fn fill_second_disks(draft: &mut Draft<'_>) {
+    draft.step(Step::AwaitWhole).step(Step::SpreadOverDisks);
+    draft.step(Step::SpreadLeaders).step(Step::AwaitWhole);
+    let role = important(draft);
+    draft.step(Step::Order([role, Role::Any]));
+}
+
+fn absence(draft: &mut Draft<'_>) -> Absence {
+    if draft.rng.chance(50) {
+        Absence::LeftOut
+    } else {
+        Absence::Unmounted
+    }
+}
+
+/// Stops or kills these nodes, and then starts all nodes that are down in a random order.
+fn restart(draft: &mut Draft<'_>, who: Who) {
+    let ending = if draft.rng.chance(50) {
+        Step::Stop(who)
+    } else {
+        Step::Kill(who)
+    };
+    draft.step(ending);
+    let first = draft.rng.index(draft.shape.nodes);
+    for place in (first..draft.shape.nodes).chain(0..first) {
+        draft.wait(0, 400).step(Step::Start(Who::At(place)));
+    }
+}
+
+/// The other nodes have every record, so the cluster must become whole without the disk.
+fn missing_disk(draft: &mut Draft<'_>) {
+    fill_second_disks(draft);
+    for change in [Step::RemoveDisk(A, absence(draft)), Step::ReturnDisk(A)] {
+        draft.step(change);
+        let who = if draft.rng.chance(50) { A } else { Who::All };
+        restart(draft, who);
+        draft.step(Step::AwaitWhole);
+        draft.step(Step::SpreadLeaders).wait(200, 1500);
+    }
+}
+
+fn missing_disks(draft: &mut Draft<'_>) {
+    fill_second_disks(draft);
+    let absence = absence(draft);
+    let lacking = if draft.rng.chance(60) {
+        Who::All
+    } else {
+        OTHERS
+    };
+    draft.step(Step::RemoveDisk(lacking, absence));
+    if draft.rng.chance(50) {
+        // `A` falls behind, so it must not be elected even if it alone has its disk.
+        draft.step(Step::Stop(A)).wait(300, 1500);
+        restart(draft, OTHERS);
+    } else {
+        restart(draft, lacking);
+    }
+    // The controller's waits for absent replicas have time to expire.
+    draft.wait(2500, 4000).wait_sessions(50, 150);
+    if absence == Absence::LeftOut && draft.rng.chance(60) {
+        draft.step(Step::ReturnDisk(lacking));
+        restart(draft, lacking);
+    }
+    draft.step(Step::Mend).step(Step::AwaitWhole);
 }
 
 fn damaged_files(draft: &mut Draft<'_>) {

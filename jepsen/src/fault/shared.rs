@@ -14,7 +14,7 @@ use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::describe_quorum::{
     DescribeQuorumRequest, RequestedPartitionData, RequestedTopicData,
 };
-use ottla::wire::messages::metadata::{MetadataRequest, MetadataResponseTopic};
+use ottla::wire::messages::metadata::{MetadataRequest, MetadataResponsePartition};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -42,6 +42,16 @@ const WHOLE_FOR: Duration = Duration::from_secs(1);
 const NEWS_FOR: Duration = Duration::from_secs(2);
 /// The topic name under which `DescribeQuorum` lists the members of the quorum.
 const QUORUM_TOPIC: &str = "__cluster_metadata";
+
+/// The state of a partition, or the worst state of several.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Wholeness {
+    /// It has a leader, but a replica is out of sync.
+    CatchingUp,
+    /// It has no leader, so none of its replicas can catch up.
+    Leaderless,
+    Whole,
+}
 
 /// The state that all clients of a run share.
 #[derive(Debug)]
@@ -83,9 +93,9 @@ pub(super) struct Shared {
     pub(super) are_avoided_asked: Cell<bool>,
     /// The latest reported leader epoch of each partition outside the log workload.
     pub(super) leader_epochs: RefCell<BTreeMap<(Uuid, i32), i32>>,
-    /// Each node's latest report, with its time, of whether all replicas of all topics are in sync
-    /// and the quorum has its voters.
-    wholeness_reports: RefCell<BTreeMap<SocketAddr, (Duration, bool)>>,
+    /// Each node's latest report on the partitions of all topics, with its time. A quorum that lacks
+    /// a voter counts as catching up.
+    wholeness_reports: RefCell<BTreeMap<SocketAddr, (Duration, Wholeness)>>,
     ends: RefCell<BTreeMap<Key, u64>>,
 }
 
@@ -257,13 +267,33 @@ impl Shared {
         replication: usize,
         within: Duration,
     ) -> Option<Duration> {
+        let is_whole = |now| {
+            self.view.borrow().is_whole(replication)
+                && self.does_every_node_report(Wholeness::Whole, now)
+        };
+        self.await_steady(is_whole, within).await
+    }
+
+    /// Waits until every partition that has a leader has all replicas in sync. Returns false after
+    /// `within`.
+    pub(super) async fn get_in_sync_where_led(&self, within: Duration) -> bool {
+        let is_in_sync = |now| self.does_every_node_report(Wholeness::Leaderless, now);
+        self.await_steady(is_in_sync, within).await.is_some()
+    }
+
+    /// Waits until a condition has held for [`WHOLE_FOR`], and returns when it began to hold.
+    async fn await_steady(
+        &self,
+        holds_at: impl Fn(Duration) -> bool,
+        within: Duration,
+    ) -> Option<Duration> {
         // A report from before the last fault may come from a process that no longer exists.
         self.wholeness_reports.take();
         let began = clock::uptime();
         let mut since = None;
         loop {
             let now = clock::uptime();
-            if self.view.borrow().is_whole(replication) && self.is_whole_on_every_node(now) {
+            if holds_at(now) {
                 let since = *since.get_or_insert(now);
                 if now.saturating_sub(since) >= WHOLE_FOR {
                     return Some(since.saturating_sub(began));
@@ -308,9 +338,9 @@ impl Shared {
         }
     }
 
-    /// Whether every node has recently reported that no topic lacks a replica. Only then is a power
-    /// cut safe. If a replica is still missing anywhere, a power cut may lose acknowledged records.
-    fn is_whole_on_every_node(&self, now: Duration) -> bool {
+    /// Whether every node has recently reported at least this state for all topics. If a replica is
+    /// still missing anywhere, a power cut may lose acknowledged records.
+    fn does_every_node_report(&self, least: Wholeness, now: Duration) -> bool {
         let wholeness_reports = self.wholeness_reports.borrow();
         let is_news = |at: Duration| now.saturating_sub(at) < NEWS_FOR;
         self.members.borrow().iter().all(|id| {
@@ -318,7 +348,7 @@ impl Shared {
                 .addresses
                 .get(id)
                 .and_then(|address| wholeness_reports.get(address));
-            said.is_some_and(|(at, is_whole)| *is_whole && is_news(*at))
+            said.is_some_and(|(at, state)| *state >= least && is_news(*at))
         })
     }
 
@@ -347,7 +377,8 @@ impl Shared {
                 self.view.borrow_mut().learn(now, topic);
             }
         }
-        let are_whole = topics.into_iter().all(is_whole);
+        let partitions = topics.into_iter().flat_map(|topic| &topic.partitions);
+        let worst = partitions.map(wholeness).min().unwrap_or(Wholeness::Whole);
         let request = DescribeQuorumRequest {
             topics: vec![RequestedTopicData {
                 topic_name: QUORUM_TOPIC.into(),
@@ -362,9 +393,14 @@ impl Shared {
         // between would destroy the quorum.
         let has_voters =
             quorum.is_some_and(|told| told.current_voters.len() >= self.addresses.len().min(3));
+        let state = if has_voters {
+            worst
+        } else {
+            Wholeness::CatchingUp
+        };
         self.wholeness_reports
             .borrow_mut()
-            .insert(address, (now, are_whole && has_voters));
+            .insert(address, (now, state));
         if let Some(told) = quorum {
             let mut view = self.view.borrow_mut();
             if view.learn_controller(told.leader_id, told.leader_epoch) {
@@ -375,11 +411,14 @@ impl Shared {
     }
 }
 
-fn is_whole(topic: &MetadataResponseTopic<'_>) -> bool {
-    let mut partitions = topic.partitions.iter();
-    partitions.all(|partition| {
-        partition.leader_id >= 0 && partition.isr_nodes.len() == partition.replica_nodes.len()
-    })
+fn wholeness(partition: &MetadataResponsePartition) -> Wholeness {
+    if partition.leader_id < 0 {
+        Wholeness::Leaderless
+    } else if partition.isr_nodes.len() == partition.replica_nodes.len() {
+        Wholeness::Whole
+    } else {
+        Wholeness::CatchingUp
+    }
 }
 
 /// The time that a node has to describe the cluster. The logins of other clients can delay its

@@ -29,7 +29,8 @@ pub(super) struct Metadata {
     /// The quorum's leader by term.
     leaders: BTreeMap<u64, u64>,
     /// The replicas in an ISR or ELR, each with the index since which it has been there without a
-    /// break.
+    /// break. A member of the ELR does not count while its directory is missing, because it cannot be
+    /// elected and its broker cannot show its log.
     pub(super) eligible_since: BTreeMap<Replica, u64>,
 }
 
@@ -100,7 +101,9 @@ impl Metadata {
             entry.records.iter().any(is_its)
         };
         let eligible = self.partitions().flat_map(|(number, partition)| {
-            let members = partition.isr.iter().chain(&partition.elr);
+            let elr = partition.elr.iter();
+            let elr = elr.filter(|id| self.has_directory(partition, **id));
+            let members = partition.isr.iter().chain(elr);
             members.map(move |id| (number, *id))
         });
         let with_index = |replica: Replica| {
@@ -112,6 +115,12 @@ impl Metadata {
         };
         self.eligible_since = eligible.map(with_index).collect();
         decisions::check(&before, entry, |epoch| crashed.contains(&epoch))
+    }
+
+    fn has_directory(&self, partition: &PartitionImage, id: BrokerId) -> bool {
+        let broker = self.image.brokers().find(id);
+        let found = broker.zip(partition.directory_of(id));
+        found.is_some_and(|(broker, directory)| broker.is_online(directory))
     }
 
     /// The partitions of the log workload.

@@ -1,4 +1,5 @@
-//! The steps that damage a node's files, and the scrub that shows that the node has repaired them.
+//! The steps that damage a node's files or take its disk away, and those that end these faults: a
+//! scrub that shows that the node has repaired its files, and the return of the disks.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use ottla::wire::messages::describe_logs::DescribeLogsRequest;
 use ottla::wire::messages::repair_logs::RepairLogsRequest;
 use tokio::time::sleep;
 
-use super::{LOOK_EVERY, Nemesis, numbers, supervise_nodes};
+use super::{LOOK_EVERY, Nemesis, numbers, stop, supervise_nodes};
 use crate::fault::outcome::OperationError;
 use crate::fault::plan::Who;
 use crate::fault::run::{patience, unrecovered_problem};
@@ -22,6 +23,43 @@ use crate::history::Datum;
 const SCRUB_WITHIN: Duration = Duration::from_mins(2);
 
 impl Nemesis {
+    pub(super) async fn spread_over_disks(&self) {
+        self.move_to_directory(Who::All, 0, |partition| partition % 2 == 1)
+            .await;
+        self.move_to_directory(Who::All, 1, |partition| partition % 2 == 0)
+            .await;
+    }
+
+    pub(super) fn return_disk(&mut self, who: Who) -> Result<()> {
+        self.each(who, "return-disk", |this, id| {
+            this.cluster.borrow_mut().set_absence(id, None)
+        })
+    }
+
+    /// Restarts each node that lacks its second disk with that disk. A stand-in vanishes at that
+    /// moment, so the other nodes must first have all its records, as before a disk is replaced.
+    pub(super) async fn return_disks_in_turn(&mut self) -> Result<()> {
+        for (place, id) in self.order.clone().into_iter().enumerate() {
+            if !self.cluster.borrow().lacks_disk(id) {
+                continue;
+            }
+            self.is_whole = false;
+            self.start_nodes(Who::All)?;
+            let within = patience(&self.shared);
+            if !self.shared.get_in_sync_where_led(within).await {
+                self.shared.problem(format!(
+                    "while disks are missing, replicas of partitions with a leader do not catch up within {within:?}"
+                ));
+            }
+            let node = Who::At(place);
+            self.return_disk(node)?;
+            self.record("stop", numbers(&[id]));
+            stop(&self.shared, &self.cluster, &[id]).await?;
+            self.start_nodes(node)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn damage(&mut self, who: Who) -> Result<()> {
         let ids = self.nodes(who);
         self.record("damage", numbers(&ids));

@@ -47,14 +47,22 @@ impl Nemesis {
         }
     }
 
-    pub(super) async fn move_to_directory(&self, who: Who, number: usize) {
+    /// Moves these nodes' replicas of the chosen partitions to the data directory with this number.
+    pub(super) async fn move_to_directory(
+        &self,
+        who: Who,
+        number: usize,
+        is_chosen: fn(&i32) -> bool,
+    ) {
         let ids = self.nodes(who);
+        let partitions = (0..).take(self.shared.keys.len()).filter(is_chosen);
         let data = self.cluster.borrow().data_dirs();
         self.record("move-to-directory", numbers(&ids));
         for id in ids {
             if let Some(path) = data.get(&id).and_then(|dirs| dirs.get(number)) {
+                let partitions = partitions.clone().collect();
                 // A node that is not up yet moves nothing.
-                let _ = self.shared.move_to_directory(id, path).await;
+                let _ = self.shared.move_to_directory(id, path, partitions).await;
             }
         }
     }

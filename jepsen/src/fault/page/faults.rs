@@ -60,7 +60,8 @@ pub(super) fn lanes(
                 close(&mut open, *at, &|(lane, _)| lane > links);
                 "gap"
             }
-            "hang-syncs" | "fail-syncs" | "fill-disk" | "hang-at-file" => "disk",
+            "hang-syncs" | "fail-syncs" | "fill-disk" | "hang-at-file" | "leave-out-disk"
+            | "unmount-disk" => "disk",
             "hold-isr-changes" | "lose-answers" | "repeat-calls" => "calls",
             "pass-calls" => {
                 close(&mut open, *at, &|(_, class)| class == "calls");
@@ -75,6 +76,12 @@ pub(super) fn lanes(
             "resume" => {
                 close(&mut open, *at, &|(lane, class)| {
                     class == "paused" && ids.contains(&lane)
+                });
+                continue;
+            }
+            "return-disk" => {
+                close(&mut open, *at, &|(lane, class)| {
+                    class == "disk" && ids.contains(&lane)
                 });
                 continue;
             }

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::differences::Named;
 use super::mirrors::MIRROR;
 use super::{Operator, PATIENCE};
+use crate::fault::damage::is_stray;
 use crate::fault::lifetime::command::{items, number, string};
 use crate::fault::lifetime::ledger::{Rule, Truth};
 use crate::fault::lifetime::topics::{self, Topic};
@@ -236,7 +237,7 @@ impl Operator<'_> {
             // A node that is still starting may not have its directory yet.
             for entry in fs::read_dir(dir).into_iter().flatten() {
                 let path = entry?.path();
-                if path.to_string_lossy().ends_with("-stray") {
+                if is_stray(&path) {
                     self.shell.note(format!("rm -r {}", path.display()));
                     crate::lossy::remove_dir(&path)?;
                 }
