@@ -100,6 +100,7 @@ pub(super) enum Kind {
     LostDisk,
     DamagedFiles,
     OldDisk,
+    MissingDisks,
     StoreOutage,
     LostObject,
     StandbyCrash,
@@ -197,6 +198,7 @@ impl Kind {
             | Self::LostDisk
             | Self::DamagedFiles
             | Self::OldDisk
+            | Self::MissingDisks
             | Self::MoveController
             | Self::JoinNode
             | Self::RemoveNode => &[Feature::Replication],
@@ -285,7 +287,8 @@ impl Plan {
             .extend(settings.map(|pair| Line::Setting((*pair).to_owned())));
 
         let mut kinds = Kind::value_variants().to_vec();
-        kinds.retain(|kind| plan.allows(*kind) && !matches!(kind, Kind::Audit | Kind::Upgrade));
+        kinds.retain(|kind| plan.allows(*kind));
+        kinds.retain(|kind| !matches!(kind, Kind::Audit | Kind::Upgrade | Kind::MissingDisks));
         // Disks that can lose power make all nodes several times slower.
         let is_lossy = rng.chance(30);
         kinds.retain(|kind| is_lossy || !kind.needs_a_lossy_disk());
@@ -341,8 +344,17 @@ impl Plan {
             for pair in unclean.into_iter().chain(minimum) {
                 plan.lines.insert(0, Line::Setting(pair.to_owned()));
             }
+            if unclean.is_none() && rng.chance(50) {
+                let step = Line::Step(Kind::MissingDisks, rng.below(1000));
+                plan.lines.insert(plan.lines.len() - rng.index(STEPS), step);
+            }
         }
         plan
+    }
+
+    pub(super) fn allows_unclean_elections(&self) -> bool {
+        self.lines
+            .contains(&Line::Setting(UNCLEAN_ELECTIONS.to_owned()))
     }
 
     /// Whether the settings give up records if two faults disturb the replication at once.

@@ -39,6 +39,8 @@ pub(super) struct Faults {
     pub(super) destroyed: Option<i32>,
     /// The node with wrong settings, and one bit for each of its [`MISTAKES`].
     pub(super) misconfigured: Option<(i32, u64)>,
+    /// The nodes whose `--data` does not list their second disk.
+    pub(super) without_second_disk: Vec<i32>,
     /// The original paths of the store and of the object that a fault has moved away.
     pub(super) hidden_store: Option<PathBuf>,
     hidden_object: Option<PathBuf>,
@@ -111,6 +113,8 @@ impl Operator<'_> {
             }
             Kind::DamagedFiles => self.damage_files(node)?,
             Kind::OldDisk => self.return_to_old_disk(node)?,
+            Kind::MissingDisks if self.plan.allows_unclean_elections() => return Ok(false),
+            Kind::MissingDisks => self.leave_out_disks(node, &nodes)?,
             Kind::StoreOutage if nodes.iter().all(|node| self.knows_store(*node)) => {
                 self.hide_store()?;
             }
@@ -203,6 +207,39 @@ impl Operator<'_> {
         self.start(&[node])?;
         self.start_load();
         self.cure(self.active)
+    }
+
+    /// Runs all nodes, or all but `node`, without their second disks for a while. No disk loses
+    /// anything, so the cluster must become healthy without a command when the disks are back.
+    fn leave_out_disks(&mut self, node: i32, nodes: &[i32]) -> Result<()> {
+        self.heal()?;
+        let others = nodes.iter().copied().filter(|other| *other != node);
+        // `node` stops first, so it may fall behind.
+        let in_order: Vec<_> = std::iter::once(node).chain(others).collect();
+        let lacking = in_order[self.rng.index(2)..].to_vec();
+        self.shell
+            .note(format!("the nodes {lacking:?} lack their second disks"));
+        self.faults.without_second_disk = lacking;
+        self.stop_or_kill_and_start(&in_order)?;
+        pause(4000 + self.rng.below(8000));
+        self.check_health_is_honest()?;
+        self.shell.note("the disks are back");
+        self.faults.without_second_disk.clear();
+        self.stop_or_kill_and_start(&in_order)?;
+        let health = format!("cluster health --brokers {} --timeout 5s", nodes.len());
+        self.insist(self.active, &health).map(drop)
+    }
+
+    fn stop_or_kill_and_start(&mut self, nodes: &[i32]) -> Result<()> {
+        if self.rng.chance(50) {
+            self.shell.note("all nodes are killed");
+            return self.crash(nodes, false);
+        }
+        self.shell.note("all nodes stop in turn");
+        for &node in nodes {
+            self.stop(node)?;
+        }
+        self.start(nodes)
     }
 
     /// A file takes the place of the store's directory, so that every request fails.

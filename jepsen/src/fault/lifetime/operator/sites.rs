@@ -157,11 +157,11 @@ impl Operator<'_> {
             "--http=off".to_owned(),
             format!("--listen={protocol}://{}", ports(&node).clients),
         ];
-        flags.extend(
-            self.cluster.data_dirs()[&node]
-                .iter()
-                .map(|dir| format!("--data={}", dir.display())),
-        );
+        let [first, second] = &self.cluster.data_dirs()[&node];
+        flags.push(format!("--data={}", first.display()));
+        if !self.faults.without_second_disk.contains(&node) {
+            flags.push(format!("--data={}", second.display()));
+        }
         if self.plan.has(Feature::Healing) {
             // The spare node shares the third founder's rack.
             flags.push(format!("--rack=zone-{}", (node - founders[0]).min(2)));
