@@ -22,7 +22,7 @@ ARCHIVE = "archive"
 MOVES = "moves-and-power-loss"
 HICCUP = "disk-hiccup"
 #: The scenarios, with how often each is drawn.
-SCENARIOS = {"random": 4, "power-loss": 1, "rolling-restart": 1, HICCUP: 2, MOVES: 2}
+SCENARIOS = {"random": 4, "power-loss": 1, "rolling-restart": 1, HICCUP: 2, "missing-disks": 3, MOVES: 2}
 PARTITIONS = 3
 SHORT_EXPIRATION_S = 4
 #: A partition has surely forgotten a producer after this time, if the expiration is short.

@@ -11,7 +11,8 @@ from lab.stock.draw import BUSY, SHORT_EXPIRATION_S
 from lab.stock.history import Group, History, Producer, Record, Step, Stored
 
 #: The steps that can kill a leader, take its disk, or separate it from its followers or the controller. Syncs that hang do neither.
-UNPLANNED = {"kill", "cut-power", "pause", "cut", "lose-packets", "delay-packets", "fail-syncs", "fill-disk", "hang-at-file"}
+UNPLANNED = {"kill", "cut-power", "pause", "cut", "lose-packets", "delay-packets", "fail-syncs", "fill-disk", "hang-at-file",
+             "leave-out-disk", "unmount-disk"}
 #: A record that was acknowledged with `acks=1` this long before a fault must have reached the followers.
 REPLICATED_WITHIN_S = 2
 

@@ -65,6 +65,15 @@ class Rules(ValidRun):
         self.history.steps[0] = Step(10, "stop", "[1]")
         self.assert_broken("lost")
 
+    def test_only_acks_1_may_lose_while_disks_are_missing(self) -> None:
+        self.logs[QUIET].pop()
+        for name in ("leave-out-disk", "unmount-disk"):
+            self.history.steps[0] = Step(10, name, "[1 2 3]")
+            self.writer.settings = LEADER_ONLY
+            self.assert_no_problem()
+            self.writer.settings = NOT_IDEMPOTENT
+            self.assert_broken("lost")
+
     def test_acks_1_may_not_lose_while_a_disk_hangs(self) -> None:
         self.writer.settings = LEADER_ONLY
         self.logs[QUIET].pop()
