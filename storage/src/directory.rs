@@ -328,7 +328,11 @@ pub(crate) fn replace_file_atomically(fs: &dyn Fs, path: &Path, bytes: &[u8]) ->
         .open(&aside, OpenMode::Create)
         .map_err(Fault::from_io_error)?;
     file.set_len(0).map_err(Fault::from_io_error)?;
-    write_all_at(&*file, bytes, 0).map_err(Fault::from_io_error)?;
+    if let Err(error) = write_all_at(&*file, bytes, 0) {
+        // A partial file would keep the last free blocks of a full disk.
+        let _ = fs.remove(&aside);
+        return Err(Fault::from_io_error(error));
+    }
     file.sync().map_err(Fault::Sync)?;
     drop(file);
     fs.rename(&aside, path).map_err(Fault::from_io_error)

@@ -261,6 +261,9 @@ pub(crate) struct LogContext {
     /// Whether the data directory has at least `Tuning::crowded_from` logs. Recovery may then omit
     /// a small log's index and snapshot files.
     is_crowded: bool,
+    /// Whether the disk is full. Recovery then leaves the remaining space to retention, and omits
+    /// the files that only speed up the next opening.
+    is_disk_full: bool,
     doubts: Arc<LogsInDoubt>,
 }
 
@@ -279,6 +282,7 @@ impl LogContext {
             now: directory.clock.wall(),
             expiry: directory.clock.expiry(),
             is_crowded: directory.has_many_logs(),
+            is_disk_full: directory.is_full(),
             doubts: Arc::clone(&directory.doubts),
         }
     }

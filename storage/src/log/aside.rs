@@ -57,11 +57,15 @@ pub(crate) fn copy_segment_tail(
 ) -> Result<(), Fault> {
     let end = file.stat().map_err(Fault::from_io_error)?.len;
     if position < end {
+        let path = file_path(home, base, now);
         let copy = home
             .fs
-            .open(&file_path(home, base, now), OpenMode::Create)
+            .open(&path, OpenMode::Create)
             .map_err(Fault::from_io_error)?;
-        copy_range_and_sync(file, position..end, &*copy)?;
+        copy_range_and_sync(file, position..end, &*copy).inspect_err(|_| {
+            // The segment still has the records, and the next attempt may use another name.
+            let _ = home.fs.remove(&path);
+        })?;
     }
     Ok(())
 }

@@ -2,7 +2,8 @@
 //! logs are already served.
 //!
 //! A scan that runs out of disk space, descriptors or memory is retried later. The log stays
-//! unrecovered until then.
+//! unrecovered until then. The retry does not wait for a full disk to recover, because retention
+//! frees space only in an open log.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,6 +20,7 @@ use crate::directory::{Directory, Fault, TRANSIENT_ERROR_RETRY_DELAY};
 use crate::fs::OpenMode;
 use crate::ids::Offset;
 use crate::journal::{LogKey, LogState};
+use crate::pace::Backoff;
 use crate::recovery::{self, LogContext, OpenError, RecoveredLog};
 use crate::segment::FileKind;
 use crate::time::MonoMillis;
@@ -28,6 +30,11 @@ use crate::write_ahead;
 /// the log for this long. A time limit is needed because no later event can show that nothing was
 /// lost.
 const DOUBT_REPORT_DURATION: Duration = Duration::from_hours(24);
+
+/// The pauses between the scans of a log while the disk is full. They grow, because each scan reads
+/// a segment on the I/O thread.
+const FULL_DISK_BACKOFF: Backoff =
+    Backoff::new(TRANSIENT_ERROR_RETRY_DELAY, Duration::from_mins(1));
 
 /// Records that a log may have lost its last records, even synced ones. `offset` is the log end
 /// that the recovery scan found.
@@ -136,7 +143,7 @@ fn scan_pending_logs(
     {
         threads.map(group, JOBS_PER_THREAD, |key| {
             if goes_on() {
-                run_recovery_scan(directory, catalog, key, config);
+                run_recovery_scan(directory, catalog, key, config, FULL_DISK_BACKOFF);
             }
         });
     }
@@ -148,6 +155,7 @@ fn run_recovery_scan(
     catalog: &Arc<Catalog>,
     key: LogKey,
     config: &SharedLogConfig,
+    mut backoff: Backoff,
 ) {
     // The log may have been removed, or even recreated, since this scan was queued. Lock it against
     // removal, then check that it still needs the scan.
@@ -163,7 +171,8 @@ fn run_recovery_scan(
         Err(error) if error.is_passing() => {
             tracing::warn!(%key, error = &error as &dyn std::error::Error, "could not recover a log, and will retry");
             open::report_disk_or_resource_error(directory, &error);
-            return schedule_recovery_scan(directory, catalog, key, config);
+            let due = directory.now().saturating_add(backoff.fail());
+            return schedule_scan_attempt(directory, catalog, key, config, backoff, due);
         }
         Err(error) => {
             tracing::error!(%key, error = &error as &dyn std::error::Error, "recovery failed: the log is offline");
@@ -203,13 +212,26 @@ fn report_pending_loss_warning(
     catalog.uncertain_ends.lock().insert(key, end);
 }
 
-/// Schedules a recovery scan after a delay, and keeps postponing the scan while the disk is full.
-/// Such scans are rare, so they run on the I/O thread instead of a recovery thread.
+/// Schedules a recovery scan after a delay. Such scans are rare, so they run on the I/O thread
+/// instead of a recovery thread.
 pub(super) fn schedule_recovery_scan(
     directory: &Arc<Directory>,
     catalog: &Arc<Catalog>,
     key: LogKey,
     config: &SharedLogConfig,
+) {
+    let now = directory.now();
+    schedule_scan_attempt(directory, catalog, key, config, FULL_DISK_BACKOFF, now);
+}
+
+/// Like [`schedule_recovery_scan`], but while the disk is full, the scan also waits until `due`.
+fn schedule_scan_attempt(
+    directory: &Arc<Directory>,
+    catalog: &Arc<Catalog>,
+    key: LogKey,
+    config: &SharedLogConfig,
+    backoff: Backoff,
+    due: MonoMillis,
 ) {
     let catalog = Arc::clone(catalog);
     let config = Arc::clone(config);
@@ -217,10 +239,10 @@ pub(super) fn schedule_recovery_scan(
         if directory.is_offline() {
             return;
         }
-        if directory.is_full() {
-            schedule_recovery_scan(directory, &catalog, key, &config);
+        if directory.is_full() && directory.now() < due {
+            schedule_scan_attempt(directory, &catalog, key, &config, backoff, due);
         } else {
-            run_recovery_scan(directory, &catalog, key, &config);
+            run_recovery_scan(directory, &catalog, key, &config, backoff);
         }
     });
 }

@@ -97,7 +97,11 @@ pub(crate) fn load_segments(
         let is_indexed = listing.has_file(base, FileKind::OffsetIndex)
             && listing.has_file(base, FileKind::TimeIndex);
         if !is_indexed {
-            rebuild_index(context, base, size)?;
+            match rebuild_index(context, base, size) {
+                // The first lookup asks for the index again, and scans the segment until it exists.
+                Err(OpenError::DiskFull) if context.is_disk_full => {}
+                rebuilt => rebuilt?,
+            }
         }
         let home = Arc::clone(&context.home);
         segments.push(Arc::new(

@@ -284,7 +284,10 @@ pub(super) fn write_segment(
         .open(&temporary, OpenMode::Create)
         .map_err(Fault::from_io_error)?;
     file.set_len(0).map_err(Fault::from_io_error)?;
-    fill(&*file)?;
+    fill(&*file).inspect_err(|_| {
+        // A partial file would keep the last free blocks of a full disk.
+        let _ = home.fs.remove(&temporary);
+    })?;
     file.set_modified(modified).map_err(Fault::from_io_error)?;
     file.sync().map_err(Fault::Sync)?;
     home.fs

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::intact::next_intact_batch_position;
 use super::leftovers::{self, LogFileListing};
+use super::salvage::remove_offset_and_time_indexes;
 use super::write_back::{Rewriter, store_if_only_cached};
 use super::{
     Fault, FileKind, LeaderEpoch, LogContext, LogState, Offset, OpenError, ReadError, RecoveredLog,
@@ -450,7 +451,10 @@ fn apply_scan_result_to_files(
         if scanned.may_be_only_cached {
             scanned.file = store_if_only_cached(home, scanned.base, scanned.file, scanned.size)?;
         }
-        if !skips_index_and_snapshot {
+        if context.is_disk_full {
+            // An old index could point to bytes that were truncated.
+            remove_offset_and_time_indexes(home, scanned.base)?;
+        } else if !skips_index_and_snapshot {
             // The scan added the entries in ascending order, so closing the index cannot fail.
             let _ = scanned.segment_state.index.close();
             write_index_files(home, scanned.base, &scanned.segment_state.index)?;
@@ -476,7 +480,14 @@ fn apply_scan_result_to_files(
     }
     let first = found.segments.first().map_or(log_end, |first| first.base());
     found.log_start = found.log_start.max(first).min(log_end);
-    finish_recovery(context, state, &found, skips_index_and_snapshot)
+    // A log without an epoch needs its snapshot even on a full disk: see `precedes_restart`.
+    let saves_space = context.is_disk_full && found.epochs.latest().is_some();
+    finish_recovery(
+        context,
+        state,
+        &found,
+        skips_index_and_snapshot || saves_space,
+    )
 }
 
 /// Truncates a segment's file to `size` bytes, syncs the file and returns it.
@@ -528,19 +539,19 @@ fn recovered_epochs(
     Ok(epochs)
 }
 
-/// Writes the producer snapshot unless `skips_index_and_snapshot` is set, syncs the directory, and
-/// returns the log's new state.
+/// Writes the producer snapshot unless `skips_snapshot` is set, syncs the directory, and returns
+/// the log's new state.
 fn finish_recovery(
     context: &LogContext,
     state: &LogState,
     found: &LoadedLog,
-    skips_index_and_snapshot: bool,
+    skips_snapshot: bool,
 ) -> Result<LogState, OpenError> {
     let home = &context.home;
     let log_end = found.log_end;
     let mut view = found.view();
     files::remove_snapshots_above(home, log_end)?;
-    if !skips_index_and_snapshot {
+    if !skips_snapshot {
         let expiry = context.config.producers.expiry;
         let mut rebuilt = rebuild_producers(&view, home, context.expiry, expiry)?;
         // Drop expired producers first. Otherwise, loading the new snapshot could make them count

@@ -25,6 +25,7 @@ mod directory;
 mod failed_sync;
 mod faults;
 mod flush;
+mod full_disk;
 mod future;
 mod import;
 mod model;
