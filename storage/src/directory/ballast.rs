@@ -9,8 +9,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Directory;
-use crate::fs::{Fs, OpenMode, write_all_at};
+use super::{Directory, is_disk_full_error};
+use crate::fs::{Fs, OpenMode, Space, write_all_at};
 
 const FILE_NAME: &str = ".ballast";
 /// A full disk must regain at least this much free space before clients may append again.
@@ -22,8 +22,8 @@ const ZERO_FILL_CHUNK_BYTES: usize = 1 << 20;
 /// Creates the file that reserves `bytes` of disk space.
 ///
 /// If the disk is too full and the directory has been used before (`is_used`), returns `Ok(false)`
-/// without creating the file. The node can then still start, so that an operator can read or delete
-/// data.
+/// without creating the file. The caller then marks the disk as full, which deletes an existing
+/// file. The node can still start, so that an operator can read or delete data.
 pub(crate) fn reserve_disk_space_at_startup(
     fs: &dyn Fs,
     dir: &std::path::Path,
@@ -37,6 +37,9 @@ pub(crate) fn reserve_disk_space_at_startup(
     if is_used && size < bytes && !has_room_to_accept_writes(fs, dir, bytes) {
         return Ok(false);
     }
+    if is_used && size > 0 && refuses_writes(fs, dir, size) {
+        return Ok(false);
+    }
     create_space_reserve_file(fs, dir, bytes)
         .map(|()| true)
         .inspect_err(|_| {
@@ -44,6 +47,19 @@ pub(crate) fn reserve_disk_space_at_startup(
             // full.
             let _ = fs.remove(&dir.join(FILE_NAME));
         })
+}
+
+/// Whether the reserve file of `size` bytes cannot grow. On a copy-on-write file system, the quorum's
+/// log then needs the reserved space before any log has had a chance to find the disk full. The free
+/// space does not prove this, because a privileged process may write when none is reported.
+fn refuses_writes(fs: &dyn Fs, dir: &std::path::Path, size: u64) -> bool {
+    let is_short = |space: Space| space.available < FREE_BYTES_TO_RESUME_WRITES_MIN;
+    let try_growing = || {
+        let file = fs.open(&dir.join(FILE_NAME), OpenMode::Existing)?;
+        write_all_at(&*file, &vec![0; ZERO_FILL_CHUNK_BYTES], size)?;
+        file.set_len(size)
+    };
+    fs.space(dir).is_ok_and(is_short) && try_growing().is_err_and(|it| is_disk_full_error(&it))
 }
 
 /// How many bytes must be free before a directory on a full disk accepts writes again. `bytes` is

@@ -137,3 +137,22 @@ fn a_scan_that_does_not_fit_leaves_no_partial_copy_and_is_repeated_less_often() 
     assert_eq!(bench.events.of(key(0)), [LogEvent::Recovered { log_end }]);
     assert_eq!(count_files(&bench, ".aside"), 1);
 }
+
+/// Regression: on btrfs, the quorum's log found no space, so the node never came to open a log, and
+/// kept its reserve file.
+#[test]
+fn a_directory_that_starts_on_a_full_disk_deletes_its_reserve_file() {
+    let disk = SimDisk::new();
+    for (free, is_full) in [(None, false), (Some(1 << 20), false), (Some(0), true)] {
+        disk.kill();
+        disk.limit_space(free);
+        let bench = start_with(Arc::new(disk.mount()), Path::new(DATA_DIR), |options| {
+            options.tuning.ballast_bytes = RESERVE_BYTES;
+        });
+        let bench = bench.unwrap();
+        bench.dir.run_pending();
+        assert_eq!(bench.dir.is_disk_full(), is_full);
+        let reserve = disk.read(&Path::new(DATA_DIR).join(".ballast"));
+        assert_eq!(reserve.is_none(), is_full);
+    }
+}
