@@ -6,26 +6,24 @@
 //! - After a restore, the controller's node writes the markers of transactions that ended while the
 //!   topic was deleted.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::{agreement, broker_keys};
 use ottla_controller::command::AlterKeptTopics;
 use ottla_controller::decide::expired_deletions;
+use ottla_metadata::MetadataImage;
 use ottla_metadata::image::Deletion;
 use ottla_metadata::mirror::DELETE_PROTECTION;
-use ottla_metadata::{MetadataImage, TopicId};
-use ottla_platform::collect::CollectTree as _;
 use ottla_replica::{ReplicaKey, Replicas};
 use ottla_storage::log_dir::LogDir;
-use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::Request;
 use ottla_wire::messages::purge_topic::PurgeTopicRequest;
 
 use crate::Broker;
+use crate::partitions::await_metadata_applied;
 use crate::transactions::write_deferred_markers;
 
 /// How often to check whether a deleted topic's restore period has expired. A metadata change also
@@ -33,13 +31,14 @@ use crate::transactions::write_deferred_markers;
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before retrying to write a restored topic's missing transaction markers.
 const MARKER_RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// How often free disk space is checked. The interval leaves time to remove the files of topics
-/// that the previous check has purged.
+/// How often free disk space is checked.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// How long freed space may take to show. btrfs shows it after its next commit, every 30 seconds.
-const FREED_SPACE_SHOWS_WITHIN: Duration = Duration::from_mins(1);
-/// A series of expiries must not put the check of the free space off for longer than this.
-const WAIT_FOR_FREED_SPACE_MAX: Duration = Duration::from_mins(5);
+/// The pause before a directory is checked again, if a purge was under way.
+const DISK_RECHECK_PAUSE: Duration = Duration::from_millis(100);
+/// A purge that outlasts so many attempts must not delay the other directories any longer.
+const DISK_CHECK_ATTEMPTS_MAX: u32 = 10;
+/// How long a purge may take to reach this broker's metadata.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the controller may take to alter a deleted or restored topic.
 const CONTROLLER_TIMEOUT_MS: i32 = 5000;
 
@@ -80,92 +79,122 @@ async fn maintain_kept_topics(broker: &Arc<Broker>) {
     }
 }
 
-/// Notices purges, whichever node has asked for them, because the free space is too low until they
-/// show.
-#[derive(Default)]
-struct RecentPurges {
-    kept: BTreeSet<TopicId>,
-    /// When the first and the last purge of the current wait were noticed.
-    wait: Option<(MonoMillis, MonoMillis)>,
-}
-
-impl RecentPurges {
-    /// Whether a purge may not show yet.
-    fn may_be_hidden(&mut self, kept: BTreeSet<TopicId>, now: MonoMillis) -> bool {
-        if !self.kept.is_subset(&kept) {
-            self.wait.get_or_insert((now, now)).1 = now;
-        }
-        self.kept = kept;
-        self.wait = self.wait.filter(|(first, last)| {
-            now.since(*last) < FREED_SPACE_SHOWS_WITHIN
-                && now.since(*first) < WAIT_FOR_FREED_SPACE_MAX
-        });
-        self.wait.is_some()
-    }
-}
-
 async fn purge_when_disks_fill(broker: &Arc<Broker>) {
-    let mut recent = RecentPurges::default();
     loop {
         tokio::time::sleep(DISK_CHECK_INTERVAL).await;
-        let image = broker.metadata.image();
-        let kept = image.deletions().iter().filter(|it| it.topic.is_some());
-        let must_wait = recent.may_be_hidden(kept.map(|it| it.id).collect_tree(), clock::mono());
-        if recent.kept.is_empty() {
-            continue;
-        }
-        let own = broker.clone();
-        let found = tokio::task::spawn_blocking(move || {
-            let percent = agreement::value(
-                &own.config_layers(&image, None),
-                &image,
-                broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT.name,
-            );
-            let percent = percent.parse().unwrap_or(0);
-            // Purge topics for only one directory per check. Directories can share a disk, so that
-            // purge may free enough for the others too.
-            let dirs = own.replicas.directories().iter();
-            dirs.filter(|dir| own.replicas.answers(dir) && (!must_wait || dir.is_disk_full()))
-                .map(|dir| (dir.clone(), topics_to_purge(&image, dir, percent)))
-                .find(|(_, deletions)| !deletions.is_empty())
-        });
-        if let Ok(Some((dir, deletions))) = found.await {
-            for deletion in deletions {
-                purge_topic_to_free_disk_space(broker, &dir, &deletion).await;
+        // Directories can share a disk or a topic, so each is measured after the purges for the
+        // previous one.
+        for dir in broker.replicas.directories() {
+            for _ in 0..DISK_CHECK_ATTEMPTS_MAX {
+                let Some(deletions) = try_select_topics(broker, dir).await else {
+                    tokio::time::sleep(DISK_RECHECK_PAUSE).await;
+                    continue;
+                };
+                for deletion in deletions {
+                    purge_topic_to_free_disk_space(broker, dir, &deletion).await;
+                }
+                break;
             }
         }
     }
 }
 
-/// Selects deleted but still restorable topics whose removal would make `percent` percent of
-/// `dir`'s disk free. The topics that were deleted first are selected first. Topics with delete
-/// protection are never selected, even if the target is then missed.
-fn topics_to_purge(image: &MetadataImage, dir: &LogDir, percent: u64) -> Vec<Arc<Deletion>> {
-    let mut deletions: Vec<_> = image.deletions().iter().cloned().collect();
-    deletions.retain(|it| {
+/// The topics to purge for `dir`. Returns `None` while a purge is under way, whichever node has asked
+/// for it, because its bytes would count neither as kept nor as free.
+async fn try_select_topics(broker: &Arc<Broker>, dir: &Arc<LogDir>) -> Option<Vec<Arc<Deletion>>> {
+    let image = broker.metadata.image();
+    if kept_topics(&image).next().is_none() || !broker.replicas.answers(dir) {
+        return Some(Vec::new());
+    }
+    if !await_metadata_applied(broker, image.version()).await {
+        return None;
+    }
+    let broker = Arc::clone(broker);
+    let dir = Arc::clone(dir);
+    let select = move || {
+        let lacking = bytes_lacking(&broker, &image, &dir)?;
+        let size = |deletion: &Deletion| size_in_directory(&dir, deletion);
+        let selected = topics_to_purge(&image, lacking, size);
+        let latest = broker.metadata.image();
+        let is_still_kept = |it: &Arc<Deletion>| latest.existing_or_kept(it.id).is_some();
+        kept_topics(&image).all(is_still_kept).then_some(selected)
+    };
+    tokio::task::spawn_blocking(select).await.ok()?
+}
+
+fn kept_topics(image: &MetadataImage) -> impl Iterator<Item = &Arc<Deletion>> {
+    image.deletions().iter().filter(|it| it.topic.is_some())
+}
+
+/// How many bytes must be purged from `dir`, or `None` if files on its disk are being deleted.
+fn bytes_lacking(broker: &Broker, image: &MetadataImage, dir: &Arc<LogDir>) -> Option<u64> {
+    let percent = agreement::value(
+        &broker.config_layers(image, None),
+        image,
+        broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT.name,
+    );
+    let mut hidden = 0;
+    for other in broker.replicas.directories() {
+        if broker.replicas.answers(other) && may_share_disk(dir, other) {
+            if other.has_pending_deletion() {
+                return None;
+            }
+            hidden += other.bytes_freed_but_hidden();
+        }
+    }
+    // Read the free space last. Space that appears meanwhile then counts twice, which only delays a
+    // purge.
+    let lacking = dir.bytes_to_free(percent.parse().unwrap_or(0));
+    if dir.is_disk_full() {
+        return Some(lacking);
+    }
+    let lacking = lacking.saturating_sub(hidden);
+    if lacking == 0 || purgeable_topics(image).next().is_none() {
+        return Some(0);
+    }
+    Some(lacking.saturating_sub(dir.bytes_reserved_ahead()))
+}
+
+/// Compares sizes, because the subvolumes of one btrfs have different device numbers. Mistaking two
+/// disks for one only delays a purge until the other disk's freed space appears.
+fn may_share_disk(one: &Arc<LogDir>, other: &Arc<LogDir>) -> bool {
+    let size = |dir: &LogDir| dir.space().ok().map(|space| space.total);
+    Arc::ptr_eq(one, other) || size(one) == size(other)
+}
+
+fn size_in_directory(dir: &LogDir, deletion: &Deletion) -> u64 {
+    let partitions = deletion.topic.iter().flat_map(|topic| topic.partitions());
+    let keys = partitions.map(|(partition, _)| ReplicaKey {
+        topic: deletion.id,
+        partition,
+    });
+    keys.map(|key| dir.size_on_disk(Replicas::log_key(key)))
+        .sum()
+}
+
+/// The kept topics without delete protection.
+fn purgeable_topics(image: &MetadataImage) -> impl Iterator<Item = &Arc<Deletion>> {
+    kept_topics(image).filter(|it| {
         image
             .topic_overrides(it.id)
             .and_then(|all| all.get(DELETE_PROTECTION))
             .is_none_or(|value| value != "true")
-    });
-    let mut lacking = dir.bytes_to_free(percent);
-    if lacking > 0 && !deletions.is_empty() && !dir.is_disk_full() {
-        lacking = lacking.saturating_sub(dir.bytes_reserved_ahead());
-    }
+    })
+}
+
+/// Selects the topics whose removal would free `lacking` bytes, in the order of their deletion.
+/// Topics with delete protection are never selected, even if the target is then missed.
+fn topics_to_purge(
+    image: &MetadataImage,
+    mut lacking: u64,
+    size: impl Fn(&Deletion) -> u64,
+) -> Vec<Arc<Deletion>> {
+    let mut deletions: Vec<_> = purgeable_topics(image).cloned().collect();
     deletions.sort_by_key(|deletion| deletion.deleted_at);
     deletions.retain(|deletion| {
-        let Some(topic) = deletion.topic.as_ref().filter(|_| lacking > 0) else {
-            return false;
-        };
-        let keys = topic.partitions().map(|(partition, _)| ReplicaKey {
-            topic: deletion.id,
-            partition,
-        });
-        let size: u64 = keys
-            .map(|key| dir.size_on_disk(Replicas::log_key(key)))
-            .sum();
-        lacking = lacking.saturating_sub(size);
-        size > 0
+        let freed = if lacking > 0 { size(deletion) } else { 0 };
+        lacking = lacking.saturating_sub(freed);
+        freed > 0
     });
     deletions
 }
@@ -181,16 +210,34 @@ async fn purge_topic_to_free_disk_space(broker: &Broker, dir: &LogDir, deletion:
     let topic = &deletion.name;
     let dir = dir.path().display();
     match asked.await {
-        Ok(code) if !code.is_error() => tracing::warn!(
-            %topic,
-            %dir,
-            "a deleted topic was purged early, because less than delete.topic.retention.free.percent of the disk is free"
-        ),
+        Ok(code) if !code.is_error() => {
+            tracing::warn!(
+                %topic,
+                %dir,
+                "a deleted topic was purged early, because less than delete.topic.retention.free.percent of the disk is free"
+            );
+            await_purge_in_metadata(broker, deletion).await;
+        }
         answer => {
             let error = answer.map_or_else(|reason| reason, |code| code.to_string());
             tracing::info!(%topic, %dir, error, "could not purge a deleted topic to free the disk");
         }
     }
+}
+
+/// The controller's answer can arrive before its metadata, and the next check must know of the purge.
+async fn await_purge_in_metadata(broker: &Broker, deletion: &Deletion) {
+    let mut versions = broker.metadata.versions();
+    let is_kept = || {
+        broker
+            .metadata
+            .load()
+            .deletions()
+            .kept(deletion.id)
+            .is_some()
+    };
+    let purged = async { while is_kept() && versions.changed().await.is_ok() {} };
+    let _ = tokio::time::timeout(METADATA_TIMEOUT, purged).await;
 }
 
 /// Asks the controller to alter a deleted or restored topic. `change` and `request` are two forms
@@ -220,34 +267,4 @@ pub(crate) async fn alter_deleted_topic<R: Request + Send + 'static>(
     .map_err(|refusal| refusal.to_string())?;
     broker.wait_until_metadata_applied().await;
     Ok(ErrorCode::None)
-}
-
-#[cfg(test)]
-mod tests {
-    use ottla_wire::Uuid;
-
-    use super::*;
-
-    #[test]
-    fn a_check_waits_a_minute_after_each_purge_but_not_for_ever() {
-        let id = |number| TopicId::new(Uuid::from_u128(number));
-        let mut recent = RecentPurges::default();
-        let start = clock::mono();
-        for (seconds, kept, waits) in [
-            (0, 11..13, false),
-            (10, 11..20, false),
-            (20, 12..20, true),
-            (70, 12..20, true),
-            // Another broker's wait has ended a little sooner.
-            (80, 13..20, true),
-            (140, 13..20, false),
-            (150, 14..20, true),
-            (440, 15..20, true),
-            (450, 16..20, false),
-        ] {
-            let kept = kept.map(id).collect_tree();
-            let now = start.saturating_add(Duration::from_secs(seconds));
-            assert_eq!(recent.may_be_hidden(kept, now), waits, "at {seconds} s");
-        }
-    }
 }

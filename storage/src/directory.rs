@@ -36,6 +36,7 @@ pub(crate) mod cheap_rolls;
 pub(crate) mod doubts;
 pub(crate) mod events;
 pub(crate) mod flush;
+pub(crate) mod freed_space;
 pub(crate) mod freeing;
 pub(crate) mod group;
 pub(crate) mod health;
@@ -44,6 +45,7 @@ pub(crate) mod watch;
 pub(crate) mod watched_fs;
 
 use events::{Clock, DirectoryEvent, LogEvents};
+use freed_space::FreedSpace;
 use freeing::Freeing;
 use group::Parallelism;
 pub use health::DirectoryFailure;
@@ -142,6 +144,7 @@ pub(crate) struct Directory {
     pub(crate) write_ahead: WriteAhead,
     pub(crate) queue: Queue,
     pub(crate) freeing: Freeing,
+    pub(crate) freed_space: FreedSpace,
     pub(crate) call_tracker: Arc<FsCallTracker>,
     pub(crate) ballast_bytes: u64,
     pub(crate) first_dirty_offsets: FirstDirtyOffsets,
@@ -200,6 +203,7 @@ impl Directory {
             write_ahead: args.write_ahead,
             queue: Queue::new(args.queue_capacity),
             freeing: Freeing::new(args.threads),
+            freed_space: FreedSpace::default(),
             call_tracker: args.call_tracker,
             ballast_bytes: args.ballast_bytes,
             first_dirty_offsets: FirstDirtyOffsets::default(),

@@ -18,7 +18,7 @@
 //! The files of a directory are described in docs/formats/log-directory.md.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -304,7 +304,7 @@ impl LogDir {
     }
 
     /// The directory's path.
-    pub fn path(&self) -> &std::path::Path {
+    pub fn path(&self) -> &Path {
         &self.directory.path
     }
 
@@ -340,27 +340,10 @@ impl LogDir {
     /// The total size of a log's `.log` files, found without opening the log. An unreadable file
     /// counts as 0 bytes.
     pub fn size_on_disk(&self, key: LogKey) -> u64 {
-        let (Some(state), fs) = (self.log(key), &self.directory.fs) else {
-            return 0;
-        };
-        let dir = self
-            .path()
-            .join(names::log_dir_name(&state.topic, key.partition));
-        let size = |name: &str| {
-            FileKind::parse_file_name(name).filter(|(_, kind)| *kind == FileKind::Log)?;
-            Some(
-                fs.open(&dir.join(name), OpenMode::Read)
-                    .ok()?
-                    .stat()
-                    .ok()?
-                    .len,
-            )
-        };
-        fs.list(&dir)
-            .iter()
-            .flatten()
-            .filter_map(|entry| size(&entry.name))
-            .sum()
+        self.log(key).map_or(0, |state| {
+            let name = names::log_dir_name(&state.topic, key.partition);
+            size_of_segments(&self.directory, &self.path().join(name))
+        })
     }
 
     /// Whether a log is closed, open, waiting for recovery or offline. An unknown log counts as
@@ -558,6 +541,17 @@ impl LogDir {
         self.logs().into_iter().filter_map(of_log).sum()
     }
 
+    /// Whether the files of a log are about to be deleted, so that the free space will rise.
+    pub fn has_pending_deletion(&self) -> bool {
+        self.directory.freed_space.has_pending_deletion()
+    }
+
+    /// The bytes of recently deleted logs that the file system does not report as free yet.
+    pub fn bytes_freed_but_hidden(&self) -> u64 {
+        let now = self.directory.now();
+        self.directory.freed_space.hidden_bytes(now)
+    }
+
     /// The conditions that currently delay retention or compaction in this directory, each with its
     /// log.
     pub fn holdups(&self) -> Vec<(LogKey, Holdup)> {
@@ -602,6 +596,18 @@ impl LogDir {
     pub fn run_pending(&self) {
         worker::run_pending(&self.directory);
     }
+}
+
+/// The total size of the `.log` files in `dir`. An unreadable file counts as 0 bytes.
+fn size_of_segments(directory: &Directory, dir: &Path) -> u64 {
+    let fs = &directory.fs;
+    let size = |name: &str| {
+        FileKind::parse_file_name(name).filter(|(_, kind)| *kind == FileKind::Log)?;
+        let file = fs.open(&dir.join(name), OpenMode::Read).ok()?;
+        Some(file.stat().ok()?.len)
+    };
+    let entries = fs.list(dir).unwrap_or_default();
+    entries.iter().filter_map(|entry| size(&entry.name)).sum()
 }
 
 impl Drop for LogDir {

@@ -13,8 +13,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Catalog, Done, LogDir, LogStatus, names};
+use super::{Catalog, Done, LogDir, LogStatus, names, size_of_segments};
 use crate::directory::aside_notes::{AsideNote, NotedOffsets};
+use crate::directory::freed_space;
 use crate::directory::queue::QueueFull;
 use crate::directory::{Directory, DirectoryFailure, Fault, TRANSIENT_ERROR_RETRY_DELAY};
 use crate::journal::{LogKey, LogState};
@@ -71,11 +72,13 @@ impl LogDir {
     /// log's `-stray` directories. An unknown log is not an error.
     pub fn purge(&self, key: LogKey) {
         self.schedule_deletion_of_stray_dirs(key);
+        let pending = self.directory.freed_space.announce_deletion();
         let catalog = Arc::clone(&self.catalog);
         self.directory
             .queue
             .push_exclusive_job(Box::new(move |directory| {
                 delete_log_once_closed(directory, catalog, key);
+                drop(pending);
             }));
     }
 
@@ -329,13 +332,19 @@ pub(super) fn remove_files(directory: &Directory, dir: &Path) -> io::Result<()> 
 
 /// Removes the files of a deleted log when `delay` has passed.
 pub(super) fn remove_files_later(directory: &Directory, dir: PathBuf, delay: Duration) {
+    let pending = delay
+        .is_zero()
+        .then(|| directory.freed_space.announce_deletion());
     directory.run_after(delay, move |directory| {
         // Sync the journal's record of the log's removal first. Otherwise, after a power failure,
         // the journal could still list a log whose files are gone.
         if let Err(error) = directory.journal.sync_removals() {
             return directory.handle_fault(Fault::Sync(error));
         }
-        let Err(error) = remove_files(directory, &dir) else {
+        let bytes = size_of_segments(directory, &dir);
+        let removed = freed_space::track(directory, bytes, || remove_files(directory, &dir));
+        drop(pending);
+        let Err(error) = removed else {
             return;
         };
         tracing::warn!(path = %dir.display(), %error, "could not remove the files of a deleted log");

@@ -1,4 +1,4 @@
-//! Tests of how a full disk gets its space back.
+//! Tests of how a full disk gets its space back: logs open after a kill, and purges are counted.
 //!
 //! The simulated disk frees nothing when a file is deleted, so these tests set its free space.
 
@@ -155,4 +155,26 @@ fn a_directory_that_starts_on_a_full_disk_deletes_its_reserve_file() {
         let reserve = disk.read(&Path::new(DATA_DIR).join(".ballast"));
         assert_eq!(reserve.is_none(), is_full);
     }
+}
+
+/// As on btrfs, the space of the purged log appears later.
+#[test]
+fn a_purged_log_is_pending_and_then_hidden_until_its_space_appears() {
+    let disk = SimDisk::new();
+    let bench = start_on(&disk);
+    let mut log = bench.create(key(0), &small_config()).unwrap();
+    append_many(&mut log, 30);
+    bench.close(log);
+    let size = bench.dir.size_on_disk(key(0));
+    disk.limit_space(Some(RESERVE_BYTES));
+
+    bench.dir.purge(key(0));
+    assert!(bench.dir.has_pending_deletion());
+    pass_seconds(&bench, 20);
+    assert!(!bench.dir.has_pending_deletion());
+    assert_eq!(bench.dir.bytes_freed_but_hidden(), size);
+
+    disk.limit_space(Some(RESERVE_BYTES + size));
+    pass_seconds(&bench, 1);
+    assert_eq!(bench.dir.bytes_freed_but_hidden(), 0);
 }

@@ -95,10 +95,13 @@ fn a_topic_goes_when_its_time_has_passed_or_its_disk_is_filling_up() {
         "delete.topic.retention.free.percent=100",
     ] {
         let lab = Lab::with(&[setting, "log.segment.delete.delay.ms=0"]);
-        lab.fill_with("a\n");
-        lab.run("topic delete t --yes", "");
-        lab.until_no_files(1);
-        assert_eq!(lab.json("topic deleted"), json!({ "topics": [] }));
+        // A purge must not put off the next one, or the disk would fill up meanwhile.
+        for _ in 0..2 {
+            lab.fill_with("a\n");
+            lab.run("topic delete t --yes", "");
+            lab.until_no_files(1);
+            assert_eq!(lab.json("topic deleted"), json!({ "topics": [] }));
+        }
     }
 }
 
