@@ -21,6 +21,7 @@ use ottla_metadata::image::{DirectoryStates, FeatureRange};
 use ottla_metadata::record::{EndpointRecord, FEATURE};
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, Incarnation, Publisher, TopicId};
 use ottla_storage::ids::DirectoryId;
+use ottla_telemetry::clock;
 use ottla_wire::api::ControllerApi;
 use ottla_wire::envelope::{Answer, BrokerCall, Envelope};
 use ottla_wire::error_code::ErrorCode;
@@ -327,13 +328,14 @@ impl ControllerService {
         }
         let broker = command.broker;
         match classify_controller_error(self.0.controller.register_broker(command).await)? {
-            Ok(Ok(epoch)) => Ok((
-                Some((broker, epoch)),
-                BrokerRegistrationResponse {
+            Ok(Ok(epoch)) => {
+                self.0.controller.lock_stalls().note_registration(broker);
+                let response = BrokerRegistrationResponse {
                     broker_epoch: epoch.get(),
                     ..BrokerRegistrationResponse::default()
-                },
-            )),
+                };
+                Ok((Some((broker, epoch)), response))
+            }
             Ok(Err(error)) => {
                 tracing::info!(%broker, %error, "the controller rejected a broker's registration");
                 refused(error.code())
@@ -368,16 +370,20 @@ impl ControllerService {
             wants_shut_down: request.want_shut_down,
             offline_directories: dirs.map(DirectoryId::new).collect(),
         };
-        match classify_controller_error(self.0.controller.heartbeat(command).await)? {
-            Ok(Ok(answer)) => Ok((
-                Some((broker, epoch)),
-                BrokerHeartbeatResponse {
+        let controller = &self.0.controller;
+        match classify_controller_error(controller.heartbeat(command.clone()).await)? {
+            Ok(Ok(answer)) => {
+                controller
+                    .lock_stalls()
+                    .note_heartbeat(clock::mono(), &command);
+                let response = BrokerHeartbeatResponse {
                     is_caught_up: answer.is_caught_up,
                     is_fenced: answer.is_fenced,
                     should_shut_down: answer.should_shut_down,
                     ..BrokerHeartbeatResponse::default()
-                },
-            )),
+                };
+                Ok((Some((broker, epoch)), response))
+            }
             // The broker is unknown or is registered with another epoch. `StaleBrokerEpoch` tells
             // the broker to register again.
             Ok(Err(_)) => refused(ErrorCode::StaleBrokerEpoch),

@@ -74,6 +74,7 @@ impl Broker {
         if is_controller {
             let survey = self.admin.controller.survey();
             found.extend(survey.problems(&self.config.values, &image));
+            found.extend(cluster::stalled_broker_problems(self, &image));
         }
         // Check for a running log recovery before checking for damage. Otherwise a recovery could
         // find damage and finish between the checks, and the node would appear healthy.

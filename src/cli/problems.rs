@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_client::{Client, ClientError, Link, Said, tls_way_out};
+use ottla_client::{Client, ClientError, Link, Metadata, Said, tls_way_out};
+use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::problems::{Code, Listing, OF_CONTROLLERS, OF_NODE, Problem, Severity};
 use ottla_wire::error_code::ErrorCode;
 
@@ -63,6 +64,41 @@ impl Reported {
         all
     }
 
+    /// Asks every node that can be reached, for a command that knows only the `metadata`.
+    pub(crate) async fn query_all(client: &mut Client, metadata: &Metadata) -> Self {
+        let quorum = crate::quorum::query(client).await;
+        let has_controllers = quorum.is_ok_and(|it| it.has_separate_controllers());
+        let live: Vec<_> = metadata.brokers.keys().copied().collect();
+        Self::query(client, &live, has_controllers).await
+    }
+
+    /// The brokers that run but hang, as a whole or on one of their disks.
+    pub(crate) fn hanging(&self) -> BTreeSet<i32> {
+        let stalled = self.with_code(Code::BrokerStalled).filter_map(named_broker);
+        let with_stalled_disk = self.with_code(Code::DiskStalled).filter_map(|it| it.node);
+        stalled.chain(with_stalled_disk).collect_tree()
+    }
+
+    /// Takes back the advice to start these `brokers`, which hang. The controller gives that advice
+    /// for every broker that is fenced or has unavailable replicas.
+    pub(crate) fn withdraw_advice_to_start(&mut self, brokers: &[i32]) {
+        self.listing.problems.retain_mut(|problem| {
+            if named_broker(problem).is_none_or(|id| !brokers.contains(&id)) {
+                return true;
+            }
+            let code = problem.known_code();
+            if matches!(code, Some(Code::HealingPending | Code::HealingBlocked)) {
+                Code::BrokerStalled.cure().clone_into(&mut problem.cure);
+            }
+            code != Some(Code::BrokerDown)
+        });
+    }
+
+    fn with_code(&self, code: Code) -> impl Iterator<Item = &Problem> {
+        let problems = self.listing.problems.iter();
+        problems.filter(move |it| it.known_code() == Some(code))
+    }
+
     /// Joins the reports with the problems that this command has `seen` itself, so that each
     /// problem is listed once.
     pub(crate) fn merged_with(&self, mut seen: Vec<Problem>) -> Listing {
@@ -74,6 +110,12 @@ impl Reported {
         listing.problems.sort_by_key(|it| it.severity);
         listing
     }
+}
+
+/// The first broker that a problem affects.
+fn named_broker(problem: &Problem) -> Option<i32> {
+    let mut affected = problem.affects.iter();
+    affected.find_map(|it| it.strip_prefix("broker:")?.parse().ok())
 }
 
 /// The controller's problems with this code. The list is empty if the controller does not answer.

@@ -1,9 +1,10 @@
 //! The handle through which the rest of the node sends commands to the controller.
 
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 
 use ottla_metadata::acl::{Acl, AclFilter};
 use ottla_metadata::{BrokerEpoch, BrokerId};
+use ottla_platform::sync::Mutex;
 use ottla_storage::ids::LeaderEpoch;
 use ottla_storage::time::WallMillis;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -18,6 +19,7 @@ use crate::command::{
     RegisterError, RemoteError, ReportDirectories, SecurityError, TopicElections, UpdateFeatures,
     UpdateMirror,
 };
+use crate::stalls::Stalls;
 use crate::survey::Survey;
 use crate::{Command, Outcome};
 
@@ -117,6 +119,7 @@ pub struct ControllerHandle {
     urgent: mpsc::Sender<Request>,
     bulk: mpsc::Sender<Request>,
     survey: watch::Sender<Arc<Survey>>,
+    stalls: Arc<Mutex<Stalls>>,
 }
 
 /// Creates the controller's queues. Returns the handle that sends commands, and the receivers for
@@ -137,6 +140,7 @@ pub fn queues() -> (ControllerHandle, Requests) {
         urgent,
         bulk,
         survey,
+        stalls: Arc::default(),
     };
     (handle, requests)
 }
@@ -157,6 +161,11 @@ impl ControllerHandle {
     /// Replaces the survey from which the node's problems are derived.
     pub fn set_survey(&self, survey: Arc<Survey>) {
         self.survey.send_replace(survey);
+    }
+
+    /// What the brokers have told this node about their stalls while it was the controller.
+    pub fn lock_stalls(&self) -> MutexGuard<'_, Stalls> {
+        self.stalls.lock()
     }
 
     /// Submits a command and waits for its outcome. When this returns `Ok`, the node's metadata

@@ -21,6 +21,7 @@ pub mod machine;
 mod outlook;
 mod probe;
 mod sessions;
+pub mod stalls;
 pub mod survey;
 pub mod survival;
 #[cfg(any(test, feature = "testing"))]

@@ -7,6 +7,7 @@ use ottla_metadata::image::Ailment;
 use ottla_metadata::mirror::ReadOnly;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage};
 use ottla_raft::majority;
+use ottla_telemetry::clock;
 use ottla_telemetry::listing::listed;
 use ottla_telemetry::problems::{Code, Problem};
 
@@ -63,6 +64,25 @@ pub(super) fn metadata_problems(image: &MetadataImage) -> Vec<Problem> {
         .chain(missing_listeners(image))
         .chain(read_only_problem(image))
         .collect()
+}
+
+/// The fenced brokers that have stalled. Only the controller knows them, and such a broker may be
+/// unable to report its own problems.
+pub(super) fn stalled_broker_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
+    let session = broker.config.controller.session_timeout;
+    let stalls = broker.admin.controller.lock_stalls();
+    let now = clock::mono();
+    let brokers = image.brokers().iter();
+    let stalled = brokers.filter(|it| it.is_fenced && stalls.has_stalled(now, session, it.id));
+    let problems = stalled.map(|it| {
+        let message = format!(
+            "broker {} runs, but has asked to be fenced: its disk or a request thread hangs, or \
+             it receives no metadata",
+            it.id
+        );
+        Problem::new(Code::BrokerStalled, message).affecting("broker", [it.id])
+    });
+    problems.collect()
 }
 
 fn missing_listeners(image: &MetadataImage) -> impl Iterator<Item = Problem> {

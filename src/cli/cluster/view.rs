@@ -145,8 +145,12 @@ impl View {
         let has_controllers = quorum
             .as_ref()
             .is_some_and(Quorum::has_separate_controllers);
-        let leaderless = leaderless::query(client, &metadata).await?;
-        let reported = Reported::query(client, &live, has_controllers).await;
+        let mut reported = Reported::query(client, &live, has_controllers).await;
+        let leaderless = leaderless::query(client, &metadata, &reported).await?;
+        let mut hanging = leaderless::unsafe_to_restart(&leaderless);
+        // The metadata may have come from such a broker, and then do not show what waits for it.
+        hanging.extend(reported.hanging().iter().filter(|id| live.contains(id)));
+        reported.withdraw_advice_to_start(&hanging);
         // A broker that hangs would also delay every further request.
         live.retain(|id| !reported.unreachable.contains(id));
         metadata
@@ -223,6 +227,9 @@ impl View {
         let mut listing = self.reported.merged_with(seen);
         let mut missing = Vec::new();
         let has_enough = brokers.is_some_and(|it| self.live_brokers >= it);
+        let mut hanging = Vec::from_iter(self.reported.hanging());
+        hanging.retain(|id| self.brokers.iter().any(|it| it.id == *id && !it.fenced));
+        let advice = self.advice_on_elections(&hanging);
         for (position, problem) in listing.problems.iter_mut().enumerate() {
             if has_enough && problem.known_code() == Some(Code::BrokerDown) {
                 problem.severity = Severity::Warning;
@@ -232,19 +239,34 @@ impl View {
                 let reporter = optional(problem.node.map(|id| format!(" (reported by node {id})")));
                 missing.push(printable(&problem.message) + &reporter);
             }
-            if problem.known_code() == Some(Code::PartitionLeaderless)
-                && !self.leaderless.is_empty()
-            {
-                let mut advice = leaderless::advice(&self.leaderless);
-                advice.extend(leaderless::advice_on_doubt(
-                    &self.leaderless,
-                    &self.damage.in_doubt,
-                ));
-                problem.cure = advice.join("; ");
-                missing.extend(advice);
+            match problem.known_code() {
+                Some(Code::PartitionLeaderless) if !advice.is_empty() => {
+                    problem.cure = advice.join("; ");
+                    missing.extend_from_slice(&advice);
+                }
+                // The usual cure is a restart.
+                Some(Code::ReplicaOffline) if !hanging.is_empty() => {
+                    problem.cure = format!(
+                        "check the disk that hangs on broker {}, and do not restart that broker; \
+                         its replicas return when the disk responds",
+                        joined(&hanging)
+                    );
+                }
+                _ => {}
             }
         }
         Verdict { missing, listing }
+    }
+
+    /// Says what the partitions without a leader wait for. `hanging` are the live brokers that hang.
+    fn advice_on_elections(&self, hanging: &[i32]) -> Vec<String> {
+        if self.leaderless.is_empty() {
+            return Vec::from_iter(leaderless::advice_on_hang(hanging));
+        }
+        let mut advice = leaderless::advice(&self.leaderless);
+        let in_doubt = &self.damage.in_doubt;
+        advice.extend(leaderless::advice_on_doubt(&self.leaderless, in_doubt));
+        advice
     }
 
     /// The errors that this command can detect itself, without the problems that the nodes report.
@@ -253,7 +275,9 @@ impl View {
             let message = format!("{label} {}", joined(ids));
             (!ids.is_empty()).then(|| Problem::new(code, message).affecting(kind, ids))
         };
-        let fenced = self.ids(|broker| broker.fenced);
+        // The cure for a broker that is down must not be applied to these.
+        let hanging = leaderless::unsafe_to_restart(&self.leaderless);
+        let fenced = self.ids(|broker| broker.fenced && !hanging.contains(&broker.id));
         let mut seen = Vec::from_iter(match brokers {
             Some(wanted) if self.live_brokers < wanted => {
                 let message = format!("{} of {wanted} brokers are live", self.live_brokers);

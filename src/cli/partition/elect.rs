@@ -20,6 +20,7 @@ use super::losses;
 use crate::dry_run::DryRun;
 use crate::leaderless::{self, Leaderless};
 use crate::output::{Report, Table, joined, optional, print, printable};
+use crate::problems::Reported;
 use crate::replica_logs::{self, ReplicaLog, State};
 use crate::{Reporting, confirm, say};
 
@@ -89,7 +90,12 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     let mut metadata =
         replica_logs::scope(&mut client, options.topic.as_ref(), options.partition).await?;
     crate::reassign::note_additions(&client, &mut metadata).await;
-    let leaderless = leaderless::query(&mut client, &metadata).await?;
+    let reported = if metadata.partitions().any(|one| one.leader.is_none()) {
+        Reported::query_all(&mut client, &metadata).await
+    } else {
+        Reported::default()
+    };
+    let leaderless = leaderless::query(&mut client, &metadata, &reported).await?;
     let mut elections = Elections::query(&client, &metadata, &leaderless, options).await?;
     for warning in &elections.warnings {
         say(&format!("warning: {warning}"));
@@ -107,6 +113,9 @@ pub(super) async fn run(options: &Options) -> Result<()> {
         bail!("{}", errors.join("\n"));
     }
     if options.replica.is_none() {
+        for line in leaderless::advice(&leaderless) {
+            say(&printable(&line));
+        }
         say(if elections.partitions.iter().any(Election::is_open) {
             "to choose a leader, run `ottla partition elect TOPIC -p N --replica BROKER`, which first says what would be lost"
         } else {
@@ -203,10 +212,16 @@ impl Elections {
         names.extend(conflicts.map(|one| (one.topic, one.partition)));
         names.extend(options.topic.clone().zip(options.partition));
         let described = replica_logs::of_partitions(client, metadata, names, options.replica).await;
-        let partitions = described.into_iter().filter_map(|(name, replicas)| {
+        let partitions = described.into_iter().filter_map(|(name, mut replicas)| {
             let known = metadata.topics.get(&name.0)?.partitions.get(&name.1)?;
             let waiting = waits.get(&name);
             let members = waiting.map_or(&known.isr, |it| &it.members);
+            let hanging = waiting.map(|it| it.wait.hanging()).unwrap_or_default();
+            for one in &mut replicas {
+                if one.state == State::Down && hanging.contains(&one.broker) {
+                    one.state = State::Offline;
+                }
+            }
             Some(Election {
                 leader: known.leader,
                 leader_epoch: known.leader_epoch,

@@ -374,6 +374,11 @@ codes! {
         /// names their offsets and their directory.
         RecordsSetAside "records-set-aside"
             "copy the files within a day, and produce the records that you need again; see \"Records were set aside\" in docs/disks.md";
+        /// A broker still sends heartbeats, but has asked to be fenced. Its disk or a request thread
+        /// hangs, or it receives no metadata.
+        BrokerStalled "broker-stalled"
+            "check the broker's disks and quorum port, its log and the kernel's log; it returns by itself; do not restart it while \
+             a partition waits for it, because that can lose records that only it has";
     }
 }
 

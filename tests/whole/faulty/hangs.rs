@@ -10,8 +10,10 @@ use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla::wire::messages::metadata::MetadataRequest;
 use ottla_jepsen::launch::NodeProcess;
 use rustix::process::Signal;
+use serde_json::Value;
 
 use crate::lab::client::Client;
+use crate::lab::problems::{Health as _, report};
 use crate::lab::records::{PRODUCE_VERSION, batch, produce_request};
 use crate::lab::run::{against, run_against, signal};
 use crate::lab::{IDS, Lab, assert_says, until, until_answer};
@@ -233,8 +235,36 @@ fn a_leader_stays_readable_while_only_the_controllers_disk_works() {
     assert!(recover(&lab, change, &IDS).len() > 2);
 }
 
+/// Waits until health says that the partition waits for its leader, which hangs. Nothing may then
+/// call that broker down, or advise starting it.
+fn assert_hang_is_named(lab: &Lab) {
+    let first = lab.address(1).to_string();
+    let health = || report(&run_against(&first, "cluster health --json", ""));
+    let wait = "the election for t-0 waits for broker 3 (running, but it hangs)";
+    let health = health.until_health(|it| it["missing"].to_string().contains(wait));
+    let missing = health["missing"].to_string();
+    assert!(missing.contains("do not restart it"), "{missing}");
+    assert!(
+        missing.contains("\"down or fenced: broker 2\""),
+        "{missing}"
+    );
+    for problem in health["problems"].as_array().unwrap() {
+        let is_down = problem["code"] == "broker-down";
+        let names_leader = problem["affects"].to_string().contains("broker:3");
+        assert!(!(is_down && names_leader), "{problem}");
+        let cure = problem["cure"].as_str().unwrap();
+        let starts = ["and restart the broker", "start or repair broker 3"];
+        assert!(!starts.iter().any(|it| cure.contains(it)), "{problem}");
+    }
+    let listed = run_against(&first, "partition elect t --json", "");
+    assert!(listed.stderr().contains(wait), "{}", listed.stderr());
+    let listed: Value = serde_json::from_str(&listed.stdout()).unwrap();
+    assert_ne!(listed["partitions"][0]["replicas"][0]["state"], "down");
+}
+
 /// Invariant N4. Regression: the follower returned from the ELR while the leader's disk hung, and
-/// was elected without the records that the leader had acknowledged alone.
+/// was elected without the records that the leader had acknowledged alone. Health called the leader
+/// down and advised starting it, which loses those records too.
 #[test]
 fn a_leader_that_is_alone_in_its_isr_is_not_replaced_for_a_hang() {
     let mut lab = machines();
@@ -250,10 +280,47 @@ fn a_leader_that_is_alone_in_its_isr_is_not_replaced_for_a_hang() {
     assert_eq!(write(&mut client, "alone", 30_000).0, ErrorCode::None);
     let leader = || shown(&lab, 1).map(|it| it.leader);
     until("the leader is fenced", || leader() == Some(-1));
+    let first = lab.address(1).to_string();
+    let health = || report(&run_against(&first, "cluster health --json", ""));
+    health.until_problem("broker-stalled", "broker:3");
+    assert_hang_is_named(&lab);
+    // The leader's own metadata still show it as the leader.
+    let own = lab.address(LEADER).to_string();
+    until("the leader's address gives the same advice", || {
+        let said = run_against(&own, "cluster health", "").stdout();
+        said.contains("wait for broker 3 (running, but it hangs)")
+    });
     lab.spawn(2);
     lab.until_serves(2);
     while_it_hangs(&lab, || assert_eq!(shown(&lab, 1).unwrap().leader, -1));
     assert!(recover(&lab, change, &[2, LEADER]).contains(&"alone".to_owned()));
+    lab.until_cured("broker-stalled");
+}
+
+/// The broker stays unfenced, and health advised restarting it because its replica was offline.
+#[test]
+fn health_names_the_hang_of_a_last_leaders_second_directory() {
+    let mut lab = machines();
+    let _controller = lab.start_separate_controller(&[]);
+    // The metadata lie in the directory that works, and the partition in the one that hangs.
+    let second = lab.path("second");
+    let metadata = format!("metadata.log.dir={}", second.display());
+    let cordon = format!("cordoned.log.dirs={}", second.display());
+    lab.add_flags(LEADER, &["--data", second.to_str().unwrap()]);
+    lab.add_flags(LEADER, &["--config", &metadata, "--config", &cordon]);
+    lab.start_all();
+    let settings = [SYNCED_OFTEN, &[("min.insync.replicas", "2")]].concat();
+    create(&lab, &[LEADER, 2], &settings);
+    lab.until_written(LEADER);
+    lab.stop(2);
+    until_in_sync(&lab, &[LEADER]);
+    lab.set_machine(LEADER, "hangs", 1);
+    let written = write(&mut lab.connect(LEADER), "alone", 30_000);
+    assert_eq!(written.0, ErrorCode::None);
+    assert_hang_is_named(&lab);
+    lab.until_problem("replica-offline", "partition:t-0");
+    lab.set_machine(LEADER, "hangs", 0);
+    until_in_sync(&lab, &[LEADER]);
 }
 
 /// The quorum's leader, as broker 1 knows it.

@@ -68,7 +68,9 @@ function troubles(status) {
     return h("li", {}, line, error && details([error]));
   };
   const down = (/** @type {number} */ id) => errors.find(({ code, affects }) => code === "broker-down" && affects.includes(`broker:${id}`));
-  const gone = status.brokers.filter(({ fenced }) => fenced).map(({ id, host, port }) => item(down(id), link(`Broker ${id}`, "brokers", id), ` is missing (${host}:${port})`));
+  const stalled = (/** @type {number} */ id) => status.problems.find(({ code, affects }) => code === "broker-stalled" && affects.includes(`broker:${id}`));
+  const gone = status.brokers.filter(({ fenced }) => fenced).map(({ id, host, port }) =>
+    item(down(id), link(`Broker ${id}`, "brokers", id), ` ${stalled(id) ? "runs, but hangs" : "is missing"} (${host}:${port})`));
   const counted = PROBLEMS.filter(({ figure }) => status[figure] > 0).map(({ name, code, figure, title }) => item(errors.find((one) => one.code === code), link(`${title}: ${count(status[figure])}`, "overview", name)));
   return [...gone, ...counted, ...described(errors.filter((one) => !linked.has(one)))];
 }
