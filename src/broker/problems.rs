@@ -62,6 +62,7 @@ impl Broker {
             checks.last_checked = last_checked;
             let mut derived = settings::node_setting_problems(self, &image);
             derived.extend(node::offline_replicas_problem(self, &image));
+            derived.extend(node::missing_directory_problems(self, &image));
             derived.extend(share::problems::dead_letter_config_problems(self, &image));
             if is_controller {
                 derived.extend(cluster::metadata_problems(&image));

@@ -44,6 +44,8 @@ enum Condition {
     Down,
     /// The broker runs, but it or its disk has stalled. It may be fenced.
     Hanging,
+    /// The broker has started without a data directory.
+    LacksDirectory,
     /// The broker runs, but the controller has not been able to use its log.
     Unusable,
 }
@@ -53,6 +55,7 @@ enum Condition {
 struct Brokers {
     live: BTreeSet<i32>,
     hanging: BTreeSet<i32>,
+    lacking_directory: BTreeSet<i32>,
 }
 
 /// Finds the partitions of `metadata` that have no leader. `metadata` should name the replicas that
@@ -71,6 +74,7 @@ pub(crate) async fn query(
     let brokers = Brokers {
         live: metadata.brokers.keys().copied().collect_tree(),
         hanging: reported.hanging(),
+        lacking_directory: reported.lacking_directory(),
     };
     let mut found = Vec::new();
     for (name, topic) in affected() {
@@ -158,6 +162,8 @@ impl Brokers {
     fn condition_of(&self, id: i32) -> Condition {
         if self.hanging.contains(&id) {
             Condition::Hanging
+        } else if self.lacking_directory.contains(&id) {
+            Condition::LacksDirectory
         } else if self.live.contains(&id) {
             Condition::Unusable
         } else {
@@ -255,6 +261,8 @@ impl Wait {
         let cures: Vec<_> = cured.map(|it| it.cure()).collect();
         let election = if self.brokers.contains_key(&Condition::Hanging) {
             "; if you cannot wait, give up those records with"
+        } else if self.brokers.contains_key(&Condition::LacksDirectory) {
+            "; if the disk is lost for good, give up its records with"
         } else {
             ", or compare the replicas and choose one with"
         };
@@ -270,6 +278,7 @@ impl Condition {
         match self {
             Self::Down => "down",
             Self::Hanging => "running, but it hangs",
+            Self::LacksDirectory => "running, but without a data directory that it had",
             Self::Unusable => "running, but without a usable log so far",
         }
     }
@@ -280,6 +289,9 @@ impl Condition {
             Self::Hanging => {
                 "check the disks of the broker that hangs and wait for it, but do not restart it, \
                  because that can lose records that only it has"
+            }
+            Self::LacksDirectory => {
+                "mount the missing disk or list it in --data again, and restart that node"
             }
             Self::Unusable => {
                 "wait if it has just started, or put the disk with the log back if it is missing"

@@ -79,6 +79,12 @@ impl Reported {
         stalled.chain(with_stalled_disk).collect_tree()
     }
 
+    /// The brokers that lack a data directory for which partitions wait.
+    pub(crate) fn lacking_directory(&self) -> BTreeSet<i32> {
+        let problems = self.with_code(Code::DiskMissing);
+        problems.filter_map(|it| it.node).collect_tree()
+    }
+
     /// Takes back the advice to start these `brokers`, which hang. The controller gives that advice
     /// for every broker that is fenced or has unavailable replicas.
     pub(crate) fn withdraw_advice_to_start(&mut self, brokers: &[i32]) {

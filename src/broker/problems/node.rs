@@ -1,5 +1,6 @@
 //! The problems of this node's disks, replicas and process.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_metadata::ids::Location;
@@ -200,6 +201,37 @@ pub(super) fn offline_replicas_problem(broker: &Broker, image: &MetadataImage) -
             directory.is_some_and(|it| !own.is_online(it) && Location::of(it) != Location::Damaged)
         },
     )
+}
+
+/// Reports each data directory that this process lacks, and that holds the log of a member of a
+/// partition without a leader. The registration also lacks a directory that has failed, so only the
+/// broker can tell the two apart.
+pub(super) fn missing_directory_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
+    let own = broker.replicas.directories();
+    let is_missing =
+        |id| Location::of(id) == Location::Directory && own.iter().all(|dir| dir.id() != id);
+    let mut counts = BTreeMap::<_, usize>::new();
+    let partitions = image.topics().iter().flat_map(|topic| topic.partitions());
+    for (_, partition) in partitions.filter(|(_, it)| it.leader.is_none()) {
+        let members = [&partition.isr, &partition.elr, &partition.last_known_elr];
+        if members.iter().any(|ids| ids.contains(&broker.id))
+            && let Some(id) = partition
+                .directory_of(broker.id)
+                .filter(|id| is_missing(*id))
+        {
+            *counts.entry(id).or_default() += 1;
+        }
+    }
+    let problems = counts.into_iter().map(|(id, count)| {
+        let paths = listed(own.iter().map(|dir| dir.path().display()));
+        let message = format!(
+            "broker {} lacks the data directory whose meta.properties has directory.id={id}, and \
+             runs with {paths}; partitions that wait for that directory: {count}",
+            broker.id
+        );
+        Problem::new(Code::DiskMissing, message).affecting("directory", [id])
+    });
+    problems.collect()
 }
 
 pub(super) fn certificate_and_descriptor_problems(broker: &Broker) -> Vec<Problem> {

@@ -380,6 +380,13 @@ codes! {
             "check the broker's disks and quorum port, its log and the kernel's log; it returns by itself; do not restart it while \
              a partition waits for it, because that can lose records that only it has";
     }
+    Error {
+        /// A broker has started without a data directory, and partitions without a leader may need
+        /// the records in it.
+        DiskMissing "disk-missing"
+            "mount the disk or list its directory in --data again, and restart the node; if the disk is lost for good, give up \
+             its records with `ottla partition elect`";
+    }
 }
 
 impl Code {

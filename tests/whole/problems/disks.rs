@@ -1,5 +1,6 @@
-//! Problems of disks. The node runs inside the test, on disks whose faults the test controls.
+//! Problems of disks. Most nodes run inside the test, on disks whose faults the test controls.
 
+use std::fs;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -68,6 +69,8 @@ fn a_disk_that_fills_up_hangs_or_fails_is_reported_until_it_works_again() {
         write();
         lab.until_problem("disk-failed", "directory:/b");
         lab.until_problem("replica-offline", "partition:t-0");
+        lab.until_problem("partition-leaderless", "partition:t-0");
+        assert!(!lab.health().to_string().contains("disk-missing"));
         node.stop();
         data.kill();
         let node = start(address, &data, &quorum);
@@ -75,6 +78,56 @@ fn a_disk_that_fills_up_hangs_or_fails_is_reported_until_it_works_again() {
         lab.until_cured("replica-offline");
         node.stop();
     });
+}
+
+/// Health said only that a replica was offline, and did not say which directory had to return.
+#[test]
+fn a_missing_directory_is_named_until_it_returns_or_is_given_up() {
+    let mut lab = Lab::alone();
+    let without_second = lab.commands[0].clone();
+    let second = lab.path("second");
+    let cordon = format!("cordoned.log.dirs={}", lab.data(1).display());
+    lab.add_flags(1, &["--data", second.to_str().unwrap(), "-c", &cordon]);
+    let with_second = lab.commands[0].clone();
+    lab.start_all();
+    lab.run("produce t", "first\n");
+    let properties = fs::read_to_string(second.join("meta.properties")).unwrap();
+    let mut lines = properties.lines();
+    let id = lines
+        .find_map(|it| it.strip_prefix("directory.id="))
+        .unwrap();
+    let assert_is_named = |lab: &Lab| {
+        lab.until_problem("disk-missing", &format!("directory:{id}"));
+        let said = lab.try_run("cluster health", "").stdout();
+        for words in [
+            "unhealthy: ",
+            "broker 1 lacks the data directory",
+            &format!("directory.id={id}"),
+            "t-0 waits for broker 1 (running, but without a data directory",
+            "mount the missing disk or list it in --data again, and restart",
+            "give up its records with `ottla partition elect`",
+        ] {
+            assert!(said.contains(words), "{said}");
+        }
+    };
+
+    lab.commands[0] = without_second;
+    lab.stop_and_restart(1);
+    assert_is_named(&lab);
+    lab.commands[0] = with_second;
+    lab.stop_and_restart(1);
+    lab.until_cured("disk-missing");
+    lab.run("cluster health --wait", "");
+    assert_eq!(lab.run("consume t --from-beginning --exit", ""), "first\n");
+
+    // A disk that is not mounted leaves an empty directory.
+    lab.stop(1);
+    fs::rename(&second, lab.path("unmounted")).unwrap();
+    fs::create_dir(&second).unwrap();
+    lab.start_all();
+    assert_is_named(&lab);
+    lab.run("partition elect t --replica 1 --yes", "");
+    lab.until_cured("disk-missing");
 }
 
 #[test]
