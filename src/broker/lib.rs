@@ -42,7 +42,6 @@ pub mod mirrors;
 mod outages;
 mod own_loggers;
 mod partitions;
-pub mod pauses;
 pub mod peers;
 mod periodic_work;
 mod problems;
@@ -86,7 +85,6 @@ use contact::Contact;
 use fetch_session::{LastFetchCacheBudget, SessionCache};
 use long_requests::LongRequestPool;
 use metrics::Metrics;
-use pauses::Pauses;
 use peers::Peers;
 use purgatory::Purgatory;
 use quota::Quotas;
@@ -130,9 +128,6 @@ pub struct Broker {
     pub purgatory: Arc<Purgatory>,
     /// Shows whether the threads that serve connections are still making progress.
     pub pulses: Pulses,
-    /// Unused: `contact` has replaced it. The field remains so that the crate's public API does not
-    /// change.
-    pub pauses: Pauses,
     /// Tracks contact with the controller and other nodes, to decide whether this broker may still
     /// act as its partitions' leader.
     pub contact: Contact,
@@ -238,7 +233,6 @@ impl Broker {
             loans: OnceLock::new(),
             purgatory: Purgatory::new(PARKED_FETCHES_MAX),
             pulses: Pulses::default(),
-            pauses: Pauses(()),
             contact,
             clock_jumps: watch::Sender::default(),
 

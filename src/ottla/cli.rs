@@ -27,7 +27,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> Exit
     let final_code = Cell::new(None);
     let server = ottla_cli::Server {
         version: VERSION,
-        dumps: &dump::all().map(|(name, _)| name).collect::<Vec<_>>(),
+        dumps: &dump::DUMPS.map(|(name, _)| name),
         run_node: &|config| {
             run_node(config, disks)
                 .inspect_err(|error| final_code.set(systemd::exit_code_to_prevent_restart(error)))

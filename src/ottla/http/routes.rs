@@ -209,8 +209,9 @@ impl Routes {
     }
 
     async fn dump(&self, path: &str, is_trusted: bool) -> Option<Response> {
-        let Some((_, dump)) =
-            dump::all().find(|(name, _)| path.strip_prefix("/debug/") == Some(name))
+        let Some((_, dump)) = dump::DUMPS
+            .into_iter()
+            .find(|(name, _)| path.strip_prefix("/debug/") == Some(name))
         else {
             return Some(text(
                 StatusCode::NOT_FOUND,

@@ -14,26 +14,24 @@ use crate::telemetry::{levels, recent};
 pub type Dump = fn(&Monitor) -> String;
 
 /// The dumps of the node's state, by the names of their files.
-pub const DUMPS: [(&str, Dump); 5] = [
+pub const DUMPS: [(&str, Dump); 7] = [
     ("node.log", |_| recent::lines()),
     ("settings.jsonl", settings),
     ("quorum.txt", quorum),
     ("topics.jsonl", topics),
     ("replicas.jsonl", replicas),
+    ("problems.json", problems),
+    ("mirrors.jsonl", mirrors),
 ];
-
-/// Every dump. The length of [`DUMPS`] is part of its public type, so further ones are added here.
-pub(crate) fn all() -> impl Iterator<Item = (&'static str, Dump)> {
-    let problems: Dump = |monitor| format!("{:#}\n", json!(monitor.problems()));
-    DUMPS
-        .into_iter()
-        .chain([("problems.json", problems), ("mirrors.jsonl", mirrors)])
-}
 
 const NOT_JOINED: &str = "\"this node has not joined a quorum yet\"\n";
 
 fn lines(values: impl Iterator<Item = Value>) -> String {
     values.map(|value| value.to_string() + "\n").collect()
+}
+
+fn problems(monitor: &Monitor) -> String {
+    format!("{:#}\n", json!(monitor.problems()))
 }
 
 /// What somebody has set, as `DescribeConfigs` shows it, and the levels of the loggers.
