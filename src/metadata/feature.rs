@@ -157,6 +157,12 @@ features! {
     /// The metadata track each partition's last election from outside the ISR and the ELR. A
     /// replica sets aside the records that it removes after such an election.
     OutsiderElections: 29, "keeping the records that an election has left out", blocked by [], loses [];
+    /// The metadata keep naming a replica's directory while its disk hangs, so a partition also
+    /// waits for a disk that goes missing after a hang.
+    LostDirectories: 29, "waiting for a disk that goes missing after a hang", blocked by [], loses [];
+    /// Every broker sends a heartbeat as soon as there is a new controller. That controller
+    /// therefore does not elect a replica that has stopped together with its leader.
+    PromptHeartbeats: 29, "finding the last leader after a stop without a controller", blocked by [], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several usages block a downgrade, the one
@@ -361,6 +367,8 @@ mod tests {
                 (Feature::Healing, 27),
                 (Feature::Groups, 28),
                 (Feature::OutsiderElections, 29),
+                (Feature::LostDirectories, 29),
+                (Feature::PromptHeartbeats, 29),
             ]
         );
         for (feature, constant, level) in released {

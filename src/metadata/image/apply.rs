@@ -359,7 +359,7 @@ impl MetadataImage {
             self.topics.clear_unclean_election_epochs()?;
         }
         if lacks(Feature::OutsiderElections) && self.supports(Feature::OutsiderElections) {
-            self.clear_outsider_election_epochs()?;
+            self.lower_partitions_below_level_29()?;
         }
         if lacks(Feature::DirectoryStates) {
             self.directory_states = DirectoryStatesImage::default();
@@ -395,16 +395,16 @@ impl MetadataImage {
     }
 
     /// Deleted topics that can be restored are cleared too, because snapshots contain them.
-    fn clear_outsider_election_epochs(&mut self) -> Result<(), RecordError> {
+    fn lower_partitions_below_level_29(&mut self) -> Result<(), RecordError> {
         let topics = self.topics.clone();
-        for cleared in topics.iter().filter_map(|it| it.without_outsider_epochs()) {
+        for cleared in topics.iter().filter_map(|it| it.below_level_29()) {
             self.topics.remove(cleared.id())?;
             self.topics
                 .reinsert_removed_topic(&cleared, cleared.name())?;
         }
         let deletions = self.deletions.clone();
         let kept = deletions.iter().filter_map(|it| it.topic.as_ref());
-        for cleared in kept.filter_map(|it| it.without_outsider_epochs()) {
+        for cleared in kept.filter_map(|it| it.below_level_29()) {
             self.deletions
                 .modify_deletion(cleared.id(), |it| it.topic = Some(Arc::new(cleared)))?;
         }

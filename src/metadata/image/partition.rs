@@ -5,7 +5,7 @@
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use uuid::Uuid;
 
-use crate::ids::{DIRECTORY_UNASSIGNED, Location};
+use crate::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED, Location, directory_of_lost_replica};
 use crate::image::RecordError;
 use crate::image::digest::Digest;
 use crate::record::{PartitionChange, PartitionState};
@@ -19,7 +19,7 @@ pub const fn is_under_replicated(in_sync: usize, replicas: usize, adding: usize)
 
 /// Whether a leader is still recovering from an unclean election. This is Kafka's
 /// `LeaderRecoveryState` (KIP-704).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RecoveryState {
     /// The leader was elected cleanly, or has reported that it has recovered from an unclean
     /// election.
@@ -30,11 +30,12 @@ pub enum RecoveryState {
 }
 
 /// The complete metadata of a partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PartitionImage {
     /// The replicas in order of preference. The first one is the preferred leader.
     pub replicas: Vec<BrokerId>,
-    /// The directory of each replica, in the order of `replicas`.
+    /// The directory id of each replica as it is stored, in the order of `replicas`. Read it with
+    /// [`Self::directory_of`] or [`Self::home_of`].
     pub directories: Vec<DirectoryId>,
     /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
@@ -76,8 +77,23 @@ pub struct PartitionImage {
 }
 
 impl PartitionImage {
-    /// The directory of a replica.
+    /// The directory of a replica as its broker has reported it. That is `DIRECTORY_LOST` while the
+    /// broker cannot use the replica.
     pub fn directory_of(&self, broker: BrokerId) -> Option<DirectoryId> {
+        let stored = self.stored_directory_of(broker)?;
+        Some(directory_of_lost_replica(stored).map_or(stored, |_| DIRECTORY_LOST))
+    }
+
+    /// The data directory that holds a replica's log, if the metadata name it. From feature level
+    /// 29 on, they also do while the replica is lost.
+    pub fn home_of(&self, broker: BrokerId) -> Option<DirectoryId> {
+        let stored = self.stored_directory_of(broker)?;
+        let home = directory_of_lost_replica(stored).unwrap_or(stored);
+        (Location::of(home) == Location::Directory).then_some(home)
+    }
+
+    /// The entry of `directories` that belongs to a replica.
+    pub fn stored_directory_of(&self, broker: BrokerId) -> Option<DirectoryId> {
         let at = self
             .replicas
             .iter()
@@ -122,6 +138,13 @@ impl PartitionImage {
         self.replicas.contains(&broker)
     }
 
+    /// Whether the replica was last known to hold all acknowledged records. Such a replica is
+    /// called a *member*.
+    pub fn is_member(&self, broker: BrokerId) -> bool {
+        let lists = [&self.isr, &self.elr, &self.last_known_elr];
+        lists.iter().any(|list| list.contains(&broker))
+    }
+
     /// Whether the partition needs a new leader, and `broker` is a candidate.
     ///
     /// - If there is no leader, every replica is a candidate.
@@ -164,7 +187,7 @@ impl PartitionImage {
             let kept = next
                 .replicas
                 .iter()
-                .map(|replica| self.directory_of(*replica));
+                .map(|replica| self.stored_directory_of(*replica));
             next.directories = kept
                 .map(|dir| dir.unwrap_or(DIRECTORY_UNASSIGNED))
                 .collect();
@@ -225,6 +248,19 @@ impl PartitionImage {
             .ok_or(RecordError::Field("epoch of an outsider election"))?;
         Ok(Self {
             outsider_epoch: Some(epoch),
+            ..self.clone()
+        })
+    }
+
+    /// The partition as the feature levels below 29 store it, or `None` if that makes no
+    /// difference.
+    pub(super) fn below_level_29(&self) -> Option<Self> {
+        let is_lost = |stored: &DirectoryId| directory_of_lost_replica(*stored).is_some();
+        let differs = self.outsider_epoch.is_some() || self.directories.iter().any(is_lost);
+        let reported = self.replicas.iter().filter_map(|id| self.directory_of(*id));
+        differs.then(|| Self {
+            directories: reported.collect(),
+            outsider_epoch: None,
             ..self.clone()
         })
     }

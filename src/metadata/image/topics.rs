@@ -71,16 +71,11 @@ impl TopicImage {
         digests.fold(self.digest_of_id_and_name(), u64::wrapping_add)
     }
 
-    /// The topic as a feature level without outsider elections stores it, or `None` if that makes
-    /// no difference.
-    pub(super) fn without_outsider_epochs(&self) -> Option<Self> {
+    /// The topic as the feature levels below 29 store it, or `None` if that makes no difference.
+    pub(super) fn below_level_29(&self) -> Option<Self> {
         let mut cleared = None;
         for (index, old) in self.partitions() {
-            if old.outsider_epoch.is_some() {
-                let new = PartitionImage {
-                    outsider_epoch: None,
-                    ..PartitionImage::clone(old)
-                };
+            if let Some(new) = old.below_level_29() {
                 let topic = cleared.get_or_insert_with(|| self.clone());
                 topic.partitions.insert(index, Arc::new(new));
             }
