@@ -33,7 +33,7 @@ const DRAIN_MAX: Duration = Duration::from_secs(2);
 const COMMIT_WAIT_MAX: Duration = Duration::from_millis(1500);
 
 /// The controller's request for a handover.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Handover {
     requested_at: MonoMillis,
     /// The end of the writes that the leader should answer first.
@@ -41,8 +41,7 @@ pub(super) struct Handover {
 }
 
 impl Handover {
-    /// A new leader consents at once. It owes no answers, and it may have consented already while
-    /// its log was not ready.
+    /// A new leader owes no answers, and it may have consented already while its log was not ready.
     pub(super) fn of_new_leader(now: MonoMillis) -> Self {
         Self {
             requested_at: now,
@@ -112,11 +111,14 @@ impl Leader {
         // The next leader must have all acknowledged `acks=1` writes. So wait until they are
         // committed, or until every follower in the ISR has them. If the ISR has no follower, only
         // a commit is enough: the next leader is then an eligible leader replica (ELR), which may
-        // lack uncommitted records.
-        let is_committed = self.acks_one_end <= self.high_watermark();
-        let is_copied = self.isr_followers().next().is_some()
-            && self.all_isr_followers_satisfy(|it| it.log_end() >= Some(self.acks_one_end));
-        if is_committed || is_copied {
+        // lack uncommitted records, including those that an earlier epoch has acknowledged.
+        let is_safe = if self.isr_followers().next().is_some() {
+            self.acks_one_end <= self.high_watermark()
+                || self.all_isr_followers_satisfy(|it| it.log_end() >= Some(self.acks_one_end))
+        } else {
+            self.acks_one_end.max(self.epoch_start) <= self.high_watermark()
+        };
+        if is_safe {
             self.propose_isr(self.isr_followers().collect(), effects);
         }
     }

@@ -84,6 +84,24 @@ fn a_leader_alone_in_the_isr_hands_over_only_if_its_writes_are_committed() {
     assert!(world.proposals.is_empty());
 }
 
+/// Regression: the last leader was elected again after a restart, and handed over to a member of
+/// the ELR that lacked what it had acknowledged with `acks=1` before.
+#[test]
+fn a_leader_alone_in_the_isr_also_keeps_the_uncommitted_records_that_it_began_with() {
+    let mut world = leader_ahead_of_followers(2, &[]);
+    world.partition = Partition::new(LOCAL_BROKER, settings(2, false));
+    let mut effects = Effects::new();
+    let request = LeaderMetadata {
+        leader_epoch: epoch(2),
+        ..handover_request(2, &[])
+    };
+    world
+        .partition
+        .on_elected_before_log_is_ready(&request, &mut effects);
+    world.lead(request);
+    assert!(effects.is_empty() && world.proposals.is_empty());
+}
+
 #[test]
 fn a_handover_waits_for_acks_1_writes_of_the_previous_epoch() {
     let mut world = leader_ahead_of_followers(1, &[2]);
