@@ -229,7 +229,7 @@ pub enum TopicConfigError {
 /// accept writes. Kafka's default of 1 would acknowledge records that only the leader has. The
 /// minimum is computed for each partition from its current replicas, because records can be lost if
 /// a leader and the controller use different minimums.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum MinInsyncReplicas {
     /// The value was set explicitly.
     Given(u32),

@@ -26,6 +26,7 @@ use ottla_storage::log::{LogConfig, PartitionLog};
 use ottla_storage::log_dir::{Done, LogDir, LogStatus, Repair, Repaired};
 use ottla_storage::{DirectoryId, LeaderEpoch, LogView, OpenError};
 
+use super::core::home::{self, Home, StoredLog};
 use super::core::judge::{InvariantViolation, WholeLogRemoval};
 use super::driver::evict_log;
 use super::placement::InDoubt;
@@ -212,25 +213,17 @@ impl Directories {
         *self.cordoned.lock() = cordoned;
     }
 
-    /// Returns the directory that has the log, if any. After a disk was temporarily missing,
-    /// several directories can have a copy. In that case the `assigned` directory is preferred, and
-    /// otherwise the directory with the most advanced copy.
-    fn directory_with_log(&self, key: ReplicaKey, assigned: DirectoryId) -> Option<&Arc<LogDir>> {
-        let key = log_key(key);
-        let holding = self
-            .dirs
-            .iter()
-            .rev()
-            .filter_map(|dir| Some((dir, dir.log(key)?)));
-        let best = holding.max_by_key(|(dir, log)| {
-            (
-                dir.id() == assigned,
-                log.last_epoch,
-                log.log_end,
-                log.is_dirty,
-            )
+    /// Finds a replica's home, given the directory that the metadata have `assigned`.
+    pub(crate) fn find_home(&self, key: LogKey, assigned: DirectoryId) -> Home {
+        let directories = self.dirs.iter().map(|dir| {
+            let log = dir.log(key).map(|log| StoredLog {
+                last_epoch: log.last_epoch,
+                log_end: log.log_end,
+                is_dirty: log.is_dirty,
+            });
+            (dir.id(), log)
         });
-        best.map(|(dir, _)| dir)
+        home::find(directories, assigned)
     }
 
     /// Whether the replica's log starts before its active segment. Uses the offsets saved in the
@@ -253,22 +246,21 @@ impl Directories {
     }
 
     /// Sets the replica's data directory, unless it already has one. The first choice is the
-    /// directory that holds its log, and the second is the directory that the metadata name. If the
+    /// directory that holds its log, and the second is the one `named` in the metadata. If the
     /// metadata name none, this broker tries to choose one. The replica may still have no directory
     /// afterwards.
-    pub(crate) fn try_assign_directory(&self, replica: &Replica) {
+    pub(crate) fn try_assign_directory(&self, replica: &Replica, named: DirectoryId) {
         if replica.directory().is_some() {
             return;
         }
         let key = replica.key();
-        let assigned = replica.assigned_directory();
-        let home = self.directory_with_log(key, assigned).map(|dir| dir.id());
-        let home = home.or_else(|| {
-            self.find_by_id(assigned)
-                .map(|_| self.place_uncreated_log(key, assigned))
-        });
-        let is_open = assigned == DIRECTORY_UNASSIGNED;
-        if let Some(home) = home.or_else(|| is_open.then(|| self.choose_directory(key)).flatten()) {
+        let home = match self.find_home(log_key(key), named) {
+            Home::Found(id) => Some(id),
+            Home::Assigned(id) => Some(self.place_uncreated_log(key, id)),
+            Home::Any => self.choose_directory(key),
+            Home::Unknown => None,
+        };
+        if let Some(home) = home {
             replica.set_directory_if_unset(home);
         }
     }
@@ -303,22 +295,25 @@ impl Directories {
         replica: &Replica,
         is_led: bool,
     ) -> Result<&Arc<LogDir>, OpenFailure> {
-        self.try_assign_directory(replica);
+        self.try_assign_directory(replica, replica.assigned_directory());
         if replica.directory().is_none() {
             // Either the replica's directory is unknown or lost, or the replica is new and no
-            // directory can accept it now. Choosing another directory means starting an empty log.
-            // Only a follower may do that, and only if no directory has failed, because a failed
-            // directory might hold the replica's log.
-            let failed = self.dirs.iter().filter(|dir| dir.failure().is_some());
-            let is_new = replica.assigned_directory() == DIRECTORY_UNASSIGNED;
-            match failed.count() {
-                0 => {}
-                some if is_new && some < self.dirs.len() => return Err(OpenFailure::Unavailable),
-                _ => return Err(OpenFailure::Offline),
+            // directory can accept it now.
+            let failed = self
+                .dirs
+                .iter()
+                .filter(|dir| dir.failure().is_some())
+                .count();
+            if !home::may_start_empty_log(is_led, failed > 0) {
+                let is_new = replica.assigned_directory() == DIRECTORY_UNASSIGNED;
+                let may_pass = failed == 0 || (is_new && failed < self.dirs.len());
+                return Err(if may_pass {
+                    OpenFailure::Unavailable
+                } else {
+                    OpenFailure::Offline
+                });
             }
-            let home = (!is_led)
-                .then(|| self.choose_directory(replica.key()))
-                .flatten();
+            let home = self.choose_directory(replica.key());
             replica.set_directory_if_unset(home.ok_or(OpenFailure::Unavailable)?);
         }
         let home = replica.directory().and_then(|id| self.find_by_id(id));

@@ -27,13 +27,13 @@ use tokio::sync::oneshot;
 
 use super::combining;
 use super::core::effect::{
-    self, Effect, Effects, FollowerFetch, FollowerMetadata, LeaderMetadata, Refusal,
-    RequestOutcome, RequestTicket,
+    self, Effect, Effects, FollowerFetch, Refusal, RequestOutcome, RequestTicket,
 };
 use super::core::first_batch::FirstBatchCheck;
 use super::core::judge::{WholeLogFacts, WholeLogRemoval};
 use super::core::partition::{Partition, RoleState};
 use super::core::policy::WriteOrigin;
+use super::core::role::AssignedRole;
 use super::directories::Directories;
 use super::following::FromLeader;
 use super::isr_change::{IsrAnswer, IsrProposal, IsrProposals};
@@ -144,22 +144,6 @@ impl Event {
             self,
             Self::IsrAnswered(..) | Self::FollowerGone(..) | Self::Configure(_)
         )
-    }
-}
-
-/// The role that the metadata assign to this broker.
-#[derive(Clone, Debug)]
-pub(crate) enum AssignedRole {
-    Lead(LeaderMetadata),
-    Follow(FollowerMetadata),
-}
-
-impl AssignedRole {
-    fn leader_epoch(&self) -> LeaderEpoch {
-        match self {
-            Self::Lead(leadership) => leadership.leader_epoch,
-            Self::Follow(following) => following.leader_epoch,
-        }
     }
 }
 
@@ -400,6 +384,7 @@ impl Driver {
             Event::Unflushed(to) => _ = to.send(self.unflushed_offsets()),
             Event::Offline => self.stop_replica(now, effect::Event::Offline, LogActionOnStop::Keep),
             Event::Evict(eviction, refusal) => {
+                let eviction = eviction.after_following(self.damage.state.aligned);
                 // The facts decide only how a log is removed, and not whether.
                 let action = eviction
                     .decide_handling(WholeLogFacts::default())
@@ -622,20 +607,7 @@ impl Driver {
         if let AssignedRole::Follow(following) = &role {
             self.carry_alignment_over(following);
         }
-        let bounds = self.log_bounds();
-        let high_watermark = self.opened_high_watermark;
-        let event = match role {
-            AssignedRole::Lead(leadership) => effect::Event::Lead {
-                leadership,
-                bounds,
-                high_watermark,
-            },
-            AssignedRole::Follow(following) => effect::Event::Follow {
-                following,
-                bounds,
-                high_watermark,
-            },
-        };
+        let event = role.into_event(self.log_bounds(), self.opened_high_watermark);
         self.run_state_machine(now, event);
         self.enforce_invariants(now);
     }

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use super::ReplicaKey;
 
 /// A leader's request to the controller to change an ISR.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct IsrProposal {
     /// The partition.
     pub key: ReplicaKey,

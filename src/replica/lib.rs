@@ -11,7 +11,7 @@
 //! The public items of this crate exist for ottla's own parts and tests.
 
 pub mod combining;
-pub(crate) mod core;
+pub mod core;
 mod directories;
 pub mod directory_moves;
 mod driver;
@@ -59,8 +59,9 @@ use core::effect::FollowerFetch;
 use core::first_batch::FirstBatchCheck;
 use core::judge::WholeLogRemoval;
 use core::partition::Partition;
+use core::role::AssignedRole;
 use directories::Directories;
-use driver::{AssignedRole, CloseGuard, Driver, Event, WaitGuard};
+use driver::{CloseGuard, Driver, Event, WaitGuard};
 use following::FromLeader;
 use isr_change::IsrAnswer;
 use last_fetches::LastFetches;
@@ -68,7 +69,7 @@ use replicas::Outbound;
 use request::{Refusal, Submission};
 use schedule::{PeriodicWorkSchedule, ReplicaDueTimes};
 use settings::PartitionConfig;
-pub use settings::policy as batch_policy;
+pub use settings::{policy as batch_policy, replication_settings};
 use stats::FollowerEndOffsets;
 use view::{PublishedView, View, Watch};
 use worker::WorkQueue;

@@ -12,10 +12,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use ottla_config::{StorageConfig, TopicConfig};
 use ottla_metadata::MetadataImage;
-use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
-use ottla_metadata::{
-    BrokerId, CowMap, ImageVersion, PartitionImage, PartitionIndex, RecoveryState, TopicId,
-};
+use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_UNASSIGNED};
+use ottla_metadata::{BrokerId, CowMap, ImageVersion, PartitionImage, PartitionIndex, TopicId};
 use ottla_platform::sync::Mutex;
 use ottla_storage::journal::{LogKey, LogState};
 use ottla_storage::log::LogConfig;
@@ -24,11 +22,12 @@ use ottla_storage::{Clock, DirectoryEvent, DirectoryId, LeaderEpoch, LogEvent, L
 use ottla_telemetry::counters::Counters;
 use tokio::sync::Notify;
 
-use super::core::effect::{FollowerMetadata, IsrMembership, LeaderMetadata};
+use super::core::home::{self, Usability};
 use super::core::judge::WholeLogRemoval;
+use super::core::role::AssignedRole;
 use super::directories::{Directories, log_key, replica_key};
 use super::directory_moves::DirectoryMoves;
-use super::driver::{AssignedRole, evict_log};
+use super::driver::evict_log;
 use super::following::{FetchOrder, FetchOrders};
 use super::isr_change::{IsrAnswer, IsrProposal, IsrProposals};
 use super::last_fetches::LastFetches;
@@ -234,12 +233,10 @@ impl Replicas {
         let replica = self.map.find(key)?;
         let home = replica.directory()?;
         let dir = self.directories.find_by_id(home)?;
+        let report =
+            |usability| home::directory_to_report(home, usability, replica.assigned_directory());
         if dir.failure().is_some() {
-            // The whole directory has failed. The broker reports that separately, so still return
-            // the directory's real id. If the metadata already has `DIRECTORY_LOST` for the
-            // replica, return `None` to leave that value in place.
-            let assigned = replica.assigned_directory();
-            return (assigned != DIRECTORY_LOST).then_some(home);
+            return report(Usability::DirectoryFailed);
         }
         let is_stuck = |(moving, to)| {
             let has_failed = || {
@@ -259,10 +256,10 @@ impl Replicas {
         let damage_state = replica.lock_damage_state();
         let is_damaged = damage_state.has_damage()
             || (!damage_state.is_known && replica.assigned_directory() == DIRECTORY_DAMAGED);
-        Some(match (is_lost, is_damaged) {
-            (true, _) => DIRECTORY_LOST,
-            (false, true) => DIRECTORY_DAMAGED,
-            (false, false) => home,
+        report(match (is_lost, is_damaged) {
+            (true, _) => Usability::Lost,
+            (false, true) => Usability::Damaged,
+            (false, false) => Usability::Usable,
         })
     }
 
@@ -380,7 +377,8 @@ impl Replicas {
         if !partition.is_settled(self.me) && !partition.isr.contains(&self.me) {
             self.directories.avoid_failed_directory(&replica);
         }
-        self.directories.try_assign_directory(&replica);
+        let named = partition.home_of(self.me).unwrap_or(assigned);
+        self.directories.try_assign_directory(&replica, named);
         if self.lies_in(key).is_some_and(|found| found != assigned) {
             self.directories.queue_directory_report(key);
         }
@@ -389,10 +387,10 @@ impl Replicas {
             // reported as intact.
             replica.ask_open();
         }
-        if replica.directory().is_none() && self.election_may_need_log_state(partition) {
-            // The replica has no data directory, and a leader election may be waiting for its log
-            // report. Opening the log assigns it a new directory. It can then report an empty log,
-            // and the election can proceed.
+        if replica.directory().is_none()
+            && home::opens_for_election(partition, self.me)
+            && self.directories.are_unclean_elections_recorded()
+        {
             replica.ask_open();
         }
         if partition.isr.contains(&self.me)
@@ -403,22 +401,8 @@ impl Replicas {
                 .is_in_doubt
                 .store(home.is_in_doubt(log_key(key)), Ordering::Relaxed);
         }
-        if partition.leader == Some(self.me) {
-            replica.assign_role(AssignedRole::Lead(leadership_from_metadata(partition)));
-            self.send_to_fetchers(FetchOrder::Stop(key));
-            return;
-        }
-        replica.assign_role(AssignedRole::Follow(FollowerMetadata {
-            leader: partition.leader,
-            leader_epoch: partition.leader_epoch,
-            partition_epoch: partition.partition_epoch,
-            unclean_epoch: partition.unclean_epoch,
-            outsider_epoch: partition.outsider_epoch,
-            is_recovering: partition.recovery_state == RecoveryState::Recovering,
-            is_replaced: is_replaced(partition, self.me),
-            membership: isr_membership(partition, self.me),
-        }));
-        self.send_to_fetchers(match partition.leader {
+        replica.assign_role(AssignedRole::of(partition, self.me));
+        self.send_to_fetchers(match partition.leader.filter(|id| *id != self.me) {
             Some(leader) => FetchOrder::Follow {
                 replica,
                 leader,
@@ -427,19 +411,6 @@ impl Replicas {
             },
             None => FetchOrder::Stop(key),
         });
-    }
-
-    /// Whether the controller may be waiting for this broker to describe its log before it elects a
-    /// leader (unclean recovery). The caller asks about a replica whose directory is missing, and
-    /// which could therefore only report an empty log.
-    ///
-    /// False if this replica is the only one in `last_known_elr`. The partition must then wait for
-    /// the missing disk or for an operator.
-    fn election_may_need_log_state(&self, partition: &PartitionImage) -> bool {
-        partition.leader.is_none()
-            && partition.replicas.len() > 1
-            && partition.last_known_elr != [self.me]
-            && self.directories.are_unclean_elections_recorded()
     }
 
     fn send_to_fetchers(&self, order: FetchOrder) {
@@ -580,10 +551,9 @@ impl Replicas {
         let Some(named) = known.and_then(|it| it.directory_of(self.me)) else {
             return Some(WholeLogRemoval::Stray { outsider_epoch });
         };
-        let other = self
-            .directories
-            .find_by_id(named)
-            .filter(|_| named != dir.id())?;
+        let home = self.directories.find_home(key, named);
+        let other = self.directories.find_by_id(named);
+        let other = other.filter(|_| home::is_superseded(dir.id(), home, named))?;
         let is_twin = other.log(key)? == *state && !state.is_dirty;
         Some(WholeLogRemoval::Superseded {
             is_twin,
@@ -685,34 +655,6 @@ pub struct PartitionChange<'a> {
 fn directory_of(partition: &PartitionImage, broker: BrokerId) -> DirectoryId {
     let named = partition.directory_of(broker);
     named.unwrap_or(DIRECTORY_UNASSIGNED)
-}
-
-/// See [`FollowerMetadata::is_replaced`]. The controller keeps a damaged replica in the ISR or the
-/// ELR if no other member can lead, for example while the leader shuts down.
-fn is_replaced(partition: &PartitionImage, broker: BrokerId) -> bool {
-    let is_eligible = partition.isr.contains(&broker) || partition.elr.contains(&broker);
-    partition.is_damaged(broker) && partition.leader.is_some() && !is_eligible
-}
-
-fn isr_membership(partition: &PartitionImage, broker: BrokerId) -> IsrMembership {
-    if partition.isr.contains(&broker) {
-        IsrMembership::InSync
-    } else if partition.adding_replicas.contains(&broker) {
-        IsrMembership::Adding
-    } else {
-        IsrMembership::OutOfSync
-    }
-}
-
-fn leadership_from_metadata(partition: &PartitionImage) -> LeaderMetadata {
-    LeaderMetadata {
-        leader_epoch: partition.leader_epoch,
-        partition_epoch: partition.partition_epoch,
-        replicas: partition.replicas.iter().copied().collect(),
-        settled_count: partition.settled_count(),
-        isr: partition.isr.iter().copied().collect(),
-        is_handing_over: partition.is_handing_over,
-    }
 }
 
 /// Returns the seed for a log's segment jitter. It is stable across restarts, and differs between

@@ -51,7 +51,8 @@ impl PartitionConfig {
     }
 }
 
-fn replication_settings(topic: &TopicConfig, lag_max: Duration) -> Settings {
+/// The settings of the state machine of a topic's replicas.
+pub fn replication_settings(topic: &TopicConfig, lag_max: Duration) -> Settings {
     Settings {
         min_insync_replicas: topic.min_insync_replicas,
         flush_on_ack: topic.flush_on_ack,

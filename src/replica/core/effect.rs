@@ -15,7 +15,7 @@ use crate::isr_change::IsrAnswer;
 
 /// Identifies one pending request of this partition. Tickets are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct RequestTicket(pub(crate) u64);
+pub struct RequestTicket(pub u64);
 
 /// A producer's `acks` setting, which determines when its request completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,18 +32,18 @@ pub enum Acks {
 
 /// The metadata of a partition that this broker leads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LeaderMetadata {
-    pub(crate) leader_epoch: LeaderEpoch,
-    pub(crate) partition_epoch: PartitionEpoch,
+pub struct LeaderMetadata {
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: PartitionEpoch,
     /// All brokers that have a replica, including this one.
-    pub(crate) replicas: BTreeSet<BrokerId>,
+    pub replicas: BTreeSet<BrokerId>,
     /// The number of replicas, excluding those that a reassignment is still adding. This number
     /// caps `min.insync.replicas`.
-    pub(crate) settled_count: usize,
+    pub settled_count: usize,
     /// The committed in-sync set.
-    pub(crate) isr: BTreeSet<BrokerId>,
+    pub isr: BTreeSet<BrokerId>,
     /// Whether the controller has asked this leader to hand its leadership over to another replica.
-    pub(crate) is_handing_over: bool,
+    pub is_handing_over: bool,
 }
 
 impl LeaderMetadata {
@@ -60,27 +60,27 @@ impl LeaderMetadata {
 }
 
 /// The metadata of a partition that another broker leads, or that has no leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct FollowerMetadata {
-    pub(crate) leader: Option<BrokerId>,
-    pub(crate) leader_epoch: LeaderEpoch,
-    pub(crate) partition_epoch: PartitionEpoch,
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct FollowerMetadata {
+    pub leader: Option<BrokerId>,
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: PartitionEpoch,
     /// The leader epoch of the last unclean election that an operator or the topic's setting
     /// authorized.
-    pub(crate) unclean_epoch: Option<LeaderEpoch>,
+    pub unclean_epoch: Option<LeaderEpoch>,
     /// The leader epoch of the last election from outside the ISR and the ELR.
-    pub(crate) outsider_epoch: Option<LeaderEpoch>,
+    pub outsider_epoch: Option<LeaderEpoch>,
     /// Whether the leader was elected from outside the ISR and the ELR, and may lack records.
-    pub(crate) is_recovering: bool,
+    pub is_recovering: bool,
     /// Whether the controller has marked this replica as damaged, it is in neither the ISR nor the
     /// ELR, and another replica is the leader. If so, this replica cannot be elected.
-    pub(crate) is_replaced: bool,
-    pub(crate) membership: IsrMembership,
+    pub is_replaced: bool,
+    pub membership: IsrMembership,
 }
 
 /// Whether a follower is in the ISR.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum IsrMembership {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum IsrMembership {
     InSync,
     OutOfSync,
     /// The follower is out of sync, and a reassignment is adding it.
@@ -124,36 +124,36 @@ pub struct LeaderState {
 }
 
 /// The topic and broker settings that a partition's state machine uses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Settings {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Settings {
     /// `min.insync.replicas`. The effective minimum is this value or the replica count, whichever
     /// is lower. The high watermark does not advance while the ISR is below the effective minimum.
-    pub(crate) min_insync_replicas: MinInsyncReplicas,
+    pub min_insync_replicas: MinInsyncReplicas,
     /// `flush.on.ack`. If set, only the records that this replica has flushed count towards
     /// acknowledgements.
-    pub(crate) flush_on_ack: bool,
+    pub flush_on_ack: bool,
     /// `replica.lag.time.max.ms`: a follower that has not caught up for this long is out of sync.
-    pub(crate) lag_max: Duration,
-    pub(crate) policy: LogPolicy,
+    pub lag_max: Duration,
+    pub policy: LogPolicy,
 }
 
 /// The start and end of a partition's log, and how far they are flushed. The driver reports their
 /// changes to the state machine.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LogBounds {
-    pub(crate) start: Offset,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct LogBounds {
+    pub start: Offset,
     /// The log end offset.
-    pub(crate) end: Offset,
+    pub end: Offset,
     /// All records below this offset are on stable storage.
-    pub(crate) flushed_end: Offset,
+    pub flushed_end: Offset,
     /// No record below this offset returns after a power failure. It advances only with
     /// `flush.on.ack`.
-    pub(crate) flushed_start: Offset,
+    pub flushed_start: Offset,
 }
 
 /// An input of a partition's state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Event {
+pub enum Event {
     /// The metadata make this broker the leader, or update a partition that it already leads.
     Lead {
         leadership: LeaderMetadata,
@@ -255,7 +255,7 @@ pub(crate) enum Event {
 
 /// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequestOutcome {
+pub enum RequestOutcome {
     /// The write has succeeded, with the guarantee that the producer's `acks` requires.
     Done,
     /// The records below `log_start` have been deleted.
@@ -266,7 +266,7 @@ pub(crate) enum RequestOutcome {
 }
 
 /// Why a request on a partition is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, Hash)]
 pub enum Refusal {
     #[error("this broker does not lead the partition")]
     NotLeader,
@@ -290,7 +290,7 @@ pub enum Refusal {
 
 /// An action for the driver, which carries out the effects in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub enum Effect {
     /// Append the batches of the request `ticket`, stamped with `leader_epoch`. Consecutive appends
     /// share one write.
     Append {
@@ -318,4 +318,4 @@ pub(crate) enum Effect {
 }
 
 /// The actions that the state machine asks the driver to carry out, in order.
-pub(crate) type Effects = Vec<Effect>;
+pub type Effects = Vec<Effect>;

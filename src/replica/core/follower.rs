@@ -7,6 +7,7 @@
 //! - Invariant R1: a follower adopts the leader's high watermark, clamped to its own log. The
 //!   follower's high watermark may decrease.
 
+use ottla_storage::epoch_cache::EpochEnd;
 use ottla_storage::ids::{LeaderEpoch, Offset};
 
 use super::effect::{Effect, Effects, FollowerMetadata, IsrMembership, LeaderState, LogBounds};
@@ -14,7 +15,13 @@ use super::high_watermark::HighWatermark;
 use super::judge::Removal;
 use super::new_copy::NewCopy;
 
-#[derive(Clone, Debug)]
+/// Whether a log whose last epoch is `last` and that ends at `log_end` has diverged from the
+/// leader's. `in_leader` is where that epoch, or the one before it, ends in the leader's log.
+pub fn has_diverged(last: LeaderEpoch, log_end: Offset, in_leader: EpochEnd) -> bool {
+    in_leader.epoch < last || in_leader.end < log_end
+}
+
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Follower {
     following: FollowerMetadata,
     bounds: LogBounds,

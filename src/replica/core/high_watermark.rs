@@ -8,7 +8,7 @@ use ottla_storage::ids::Offset;
 use super::effect::LogBounds;
 
 /// The offset below which every in-sync replica has all records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct HighWatermark(Offset);
 
 impl HighWatermark {

@@ -15,7 +15,7 @@ use ottla_config::MinInsyncReplicas;
 use ottla_metadata::{BrokerId, PartitionEpoch};
 
 /// The committed ISR and the proposed ISR.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Isr {
     committed: BTreeSet<BrokerId>,
     /// The ISR that the leader has proposed to the controller, and the partition epoch of the

@@ -19,7 +19,7 @@ use super::policy::{AllowedWriters, Floor, LogPolicy};
 
 /// A request to remove some of a log's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Removal {
+pub enum Removal {
     /// This follower must truncate to the given offset, where the leader epochs show that its log
     /// diverges from the leader's (R6).
     Diverged(Offset),
@@ -106,7 +106,7 @@ impl Removal {
 
 /// What happens to the bytes of removed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RemovedDataHandling {
+pub enum RemovedDataHandling {
     Deleted,
     /// The files are renamed and kept, because they may hold the only copy of committed records.
     SetAside,
@@ -117,7 +117,7 @@ pub(crate) enum RemovedDataHandling {
 
 /// A change of the log that `decide_removal` has allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RemovalAction {
+pub enum RemovalAction {
     /// Removes the records and the leader epoch entries from the given offset on.
     Truncate(Offset, RemovedDataHandling),
     /// Removes all records. The empty log then starts at the given offset.
@@ -133,7 +133,7 @@ pub(crate) enum RemovalAction {
 
 /// The reason why `decide_removal` declines a request to remove records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum RemovalRefusal {
+pub enum RemovalRefusal {
     Unfounded,
     /// Invariant R9: the leader lacks committed records from the offset on, and no unclean election
     /// has authorized their loss.
@@ -143,7 +143,7 @@ pub(crate) enum RemovalRefusal {
 
 /// An invariant that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum InvariantViolation {
+pub enum InvariantViolation {
     #[error("S1: the log ends at offset {}, but it starts at {} and is flushed up to {}", .0.end, .0.start, .0.flushed_end)]
     Bounds(LogBounds),
     #[error("R1: the high watermark {} is outside the log, which reaches from offset {} to {}", .0, .1.start, .1.end)]
@@ -159,23 +159,23 @@ pub(crate) enum InvariantViolation {
 
 /// The state of a replica against which a request to remove records is checked.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReplicaFacts {
-    pub(crate) role_state: RoleState,
+pub struct ReplicaFacts {
+    pub role_state: RoleState,
     /// The leader epoch of a pending role change, which takes effect as soon as the replica's log
     /// is ready.
-    pub(crate) next_epoch: Option<LeaderEpoch>,
-    pub(crate) policy: LogPolicy,
-    pub(crate) floor: Option<Floor>,
-    pub(crate) bounds: LogBounds,
-    pub(crate) last_epoch: Option<LeaderEpoch>,
+    pub next_epoch: Option<LeaderEpoch>,
+    pub policy: LogPolicy,
+    pub floor: Option<Floor>,
+    pub bounds: LogBounds,
+    pub last_epoch: Option<LeaderEpoch>,
     /// The latest epoch whose leader has confirmed that this log is a prefix of its own. A restart
     /// forgets it.
-    pub(crate) aligned_epoch: Option<LeaderEpoch>,
+    pub aligned_epoch: Option<LeaderEpoch>,
     /// Whether unclean elections are recorded in the metadata. At older feature levels they are
     /// not, so a follower has to trust its leader.
-    pub(crate) knows_unclean_elections: bool,
+    pub knows_unclean_elections: bool,
     /// The setting `flush.on.ack`: whether a replica flushes records before acknowledging them.
-    pub(crate) flushes_on_ack: bool,
+    pub flushes_on_ack: bool,
 }
 
 impl ReplicaFacts {
@@ -204,10 +204,10 @@ impl ReplicaFacts {
 
     /// Returns the change to the log that carries out `removal`, or the reason why the removal is
     /// not allowed.
-    pub(crate) fn decide_removal(
-        &self,
-        removal: &Removal,
-    ) -> Result<RemovalAction, RemovalRefusal> {
+    ///
+    /// # Errors
+    /// See [`RemovalRefusal`].
+    pub fn decide_removal(&self, removal: &Removal) -> Result<RemovalAction, RemovalRefusal> {
         use RoleState::{Follows, Leads};
         self.check_invariants().map_err(RemovalRefusal::Broken)?;
         let (epoch, committed) = self.role_state.epoch_and_high_watermark().unzip();
@@ -395,6 +395,19 @@ pub(crate) struct WholeLogFacts {
 }
 
 impl WholeLogRemoval {
+    /// The removal of a log that the leader of `aligned_epoch` has confirmed to be a prefix of its
+    /// own. No earlier election has left out any of its records.
+    pub(crate) fn after_following(self, aligned_epoch: Option<LeaderEpoch>) -> Self {
+        match self {
+            Self::Reassigned { outsider_epoch } if outsider_epoch <= aligned_epoch => {
+                Self::Reassigned {
+                    outsider_epoch: None,
+                }
+            }
+            other => other,
+        }
+    }
+
     /// Returns whether to delete the log or only rename it, with a reason to show the operator.
     /// `None` means that the log stays in place.
     ///

@@ -47,7 +47,7 @@ pub(crate) struct PendingProduce {
 }
 
 /// The deadlines of pending requests, ordered by the offset that each request waits for.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 struct PendingRequests(BTreeMap<(Offset, RequestTicket), MonoMillis>);
 
 impl PendingRequests {
@@ -87,7 +87,7 @@ impl PendingRequests {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
     me: BrokerId,
     epoch: LeaderEpoch,

@@ -13,7 +13,7 @@ use ottla_storage::Offset;
 use super::effect::LogBounds;
 
 /// The state of a new copy whose sync is still to come.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct NewCopy {
     /// The high watermark in the leader's last response, or 0 before the first one.
     pub(super) leader_high_watermark: Offset,

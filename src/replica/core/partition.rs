@@ -38,7 +38,7 @@ pub struct EpochState {
 
 /// A summary of a replica's current role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RoleState {
+pub enum RoleState {
     Leads(EpochState),
     Follows {
         following: FollowerMetadata,
@@ -49,7 +49,7 @@ pub(crate) enum RoleState {
 
 impl RoleState {
     /// The leader epoch and the high watermark of a replica that leads or follows.
-    pub(crate) fn epoch_and_high_watermark(self) -> Option<(LeaderEpoch, Offset)> {
+    pub fn epoch_and_high_watermark(self) -> Option<(LeaderEpoch, Offset)> {
         match self {
             Self::Leads(state) => Some((state.leader_epoch, state.high_watermark)),
             Self::Follows {
@@ -61,7 +61,7 @@ impl RoleState {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 enum Role {
     /// The replica has not been given a role yet.
     Unassigned,
@@ -72,8 +72,8 @@ enum Role {
 }
 
 /// The state machine of one replica.
-#[derive(Clone, Debug)]
-pub(crate) struct Partition {
+#[derive(Clone, Debug, Hash)]
+pub struct Partition {
     me: BrokerId,
     settings: Settings,
     /// The partition's state in tiered storage. It is boxed to save memory, because few partitions
@@ -86,7 +86,7 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
-    pub(crate) fn new(me: BrokerId, settings: Settings) -> Self {
+    pub fn new(me: BrokerId, settings: Settings) -> Self {
         Self {
             me,
             settings,
@@ -96,7 +96,7 @@ impl Partition {
         }
     }
 
-    pub(crate) fn role_state(&self) -> RoleState {
+    pub fn role_state(&self) -> RoleState {
         match &self.role {
             Role::Unassigned => RoleState::Refuses(Refusal::NotLeader),
             Role::Ended(refusal) => RoleState::Refuses(*refusal),
@@ -140,13 +140,13 @@ impl Partition {
     }
 
     /// The high watermark, or `None` if the replica neither leads nor follows.
-    pub(crate) fn high_watermark(&self) -> Option<Offset> {
+    pub fn high_watermark(&self) -> Option<Offset> {
         Some(self.role_state().epoch_and_high_watermark()?.1)
     }
 
     /// Whether the partition needs periodic [`Event::CheckIsr`] events. While this is false, such
     /// an event would have no effect.
-    pub(crate) fn needs_isr_checks(&self) -> bool {
+    pub fn needs_isr_checks(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.needs_isr_checks())
     }
 
@@ -165,7 +165,7 @@ impl Partition {
     }
 
     /// See [`Leader::waits_to_give_way`].
-    pub(crate) fn waits_to_give_way(&self) -> bool {
+    pub fn waits_to_give_way(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if leader.waits_to_give_way())
     }
 
@@ -206,18 +206,20 @@ impl Partition {
 
     /// Called when the metadata name this broker as the leader, but its log is not ready yet. If
     /// the controller asks for a leadership handover before the replica has begun to lead, the
-    /// replica agrees at once. That is safe because it has acknowledged no writes.
+    /// replica agrees at once. That is safe if it has an in-sync follower, because it has
+    /// acknowledged no writes that the follower lacks.
     pub(crate) fn on_elected_before_log_is_ready(
         &self,
         leadership: &LeaderMetadata,
         effects: &mut Effects,
     ) {
-        if leadership.is_handing_over && !matches!(self.role, Role::Leader(_)) {
+        let has_follower = leadership.isr.len() > 1;
+        if leadership.is_handing_over && has_follower && !matches!(self.role, Role::Leader(_)) {
             effects.push(leadership.isr_proposal_without_leader(self.me));
         }
     }
 
-    pub(crate) fn handle(&mut self, now: MonoMillis, event: Event, effects: &mut Effects) {
+    pub fn handle(&mut self, now: MonoMillis, event: Event, effects: &mut Effects) {
         let settings = self.settings;
         match event {
             Event::Lead {

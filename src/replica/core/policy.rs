@@ -10,17 +10,17 @@ use ottla_metadata::remote::RemoteLog;
 use ottla_storage::ids::{LeaderEpoch, Offset};
 
 /// The restrictions on a log that result from its topic being mirrored or tiered.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LogPolicy {
-    pub(crate) writers: AllowedWriters,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct LogPolicy {
+    pub writers: AllowedWriters,
     /// Whether the topic uses tiered storage, so that local retention deletes records only after
     /// their upload.
-    pub(crate) is_tiered: bool,
+    pub is_tiered: bool,
 }
 
 /// Who may change the leader's log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum AllowedWriters {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum AllowedWriters {
     #[default]
     Clients,
     Mirror,
@@ -31,7 +31,7 @@ pub(crate) enum AllowedWriters {
 
 /// The sender of a request that changes the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WriteOrigin {
+pub enum WriteOrigin {
     Client,
     /// A transaction coordinator that writes a marker.
     Marker,
@@ -65,17 +65,17 @@ impl LogPolicy {
 
 /// The restrictions that a tiered partition's leader must observe because of the records that are
 /// already in the object store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RemoteLogRestrictions {
-    pub(crate) floor: Option<Floor>,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct RemoteLogRestrictions {
+    pub floor: Option<Floor>,
     /// The leader must refuse writes while its leader epoch is at or below this one. The object
     /// store may already hold different records at the offsets that those writes would get.
-    pub(crate) no_writes_until: Option<LeaderEpoch>,
+    pub no_writes_until: Option<LeaderEpoch>,
 }
 
 /// The end of a partition's remote log in tiered storage. Invariant T4: a leader's local log must
 /// reach this offset without diverging.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Floor {
     pub end: Offset,
     last_epoch: Option<LeaderEpoch>,

@@ -11,7 +11,7 @@ use super::effect::FollowerFetch;
 
 /// The progress of one follower in one leader epoch. A follower that has not fetched yet is assumed
 /// to have no records.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct FollowerProgress {
     log_end: Option<Offset>,
     log_start: Offset,

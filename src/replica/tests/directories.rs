@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
+use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED, lost_in};
 
 use super::*;
 use crate::request::Refusal;
@@ -222,6 +222,17 @@ fn a_log_is_created_in_its_assigned_directory_without_a_report_to_the_controller
     pair.send_record(&replica);
     assert!(pair.has_log(1, partition_key(0)) && !pair.has_log(0, partition_key(0)));
     assert!(pair.take_directory_reports().is_empty());
+}
+
+/// Regression: an empty partition with one replica stayed offline after a hang and a restart.
+#[test]
+fn a_lost_replica_that_was_never_written_to_returns_to_its_directory() {
+    let pair = TwoDiskBroker::new();
+    pair.apply_metadata(partition_key(0), OTHER_BROKER, lost_in(pair.dir_id(1)));
+    assert_eq!(
+        pair.take_directory_reports(),
+        [(partition_key(0), Some(pair.dir_id(1)))]
+    );
 }
 
 #[test]

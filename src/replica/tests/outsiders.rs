@@ -195,3 +195,22 @@ fn a_replica_that_moves_away_keeps_what_the_election_left_out() {
         assert_eq!(world.restart_cleanly().offsets_in_noted_files(suffix), kept);
     }
 }
+
+/// A cancelled move would otherwise leave its copy behind, and a move off a full disk free nothing.
+#[test]
+fn a_replica_that_moves_away_is_deleted_if_a_later_leader_has_its_records() {
+    let world = TestBroker::with_uncommitted_records();
+    world.return_after_election(false);
+    world.hear_from_leader(Answer::Records {
+        records: bytes::Bytes::new(),
+        state: LeaderState {
+            high_watermark: 9.into(),
+            log_start: Offset::ZERO,
+        },
+    });
+    world
+        .replicas
+        .delete(&[replica_key()], Refusal::NotLeader, |_| Some(2.into()));
+    world.run_io();
+    assert!(world.dir.strays().is_empty() && world.noted_offsets().is_empty());
+}
