@@ -199,6 +199,7 @@ impl ToErrorCode for AssignReplicaError {
             Self::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
             Self::NotReplica => ErrorCode::NotLeaderOrFollower,
             Self::NotADirectory | Self::Duplicate => ErrorCode::InvalidRequest,
+            Self::DirectoryAwaited => ErrorCode::ReplicaNotAvailable,
             Self::NotAttempted => ErrorCode::OperationNotAttempted,
         }
     }

@@ -4,6 +4,10 @@
 //! - One request is in flight at a time. New reports wait for the next request.
 //! - A report is resent until the controller accepts it or refuses it as invalid. An accepted
 //!   report is kept until the metadata show it.
+//! - While the partition waits for the replica's missing directory, the controller refuses the
+//!   report. It is then resent after each change of the metadata, behind all new reports.
+//! - A broker that starts stays fenced until its reports are answered. Otherwise a replica could
+//!   take records in a directory that the metadata do not name, and whose loss would go unnoticed.
 //! - A report is dropped if its replica is no longer in the metadata. The controller would refuse
 //!   such a report forever, which would block the valid reports in the queue (KAFKA-17190).
 
@@ -48,6 +52,10 @@ pub async fn run(broker: Arc<Broker>, channel: ControllerChannel) {
         let image = broker.metadata.image();
         reports.forget_what_is_over(&image, broker.id);
         let due = reports.due(&image, PARTITIONS_PER_REQUEST_MAX);
+        // New reports come first, so there is none if the first one is a repetition.
+        if !due.first().is_some_and(|(key, _)| reports.is_new(*key)) {
+            broker.replicas.in_doubt().note_answered();
+        }
         if due.is_empty() {
             tokio::select! {
                 () = broker.replicas.in_doubt().noted() => {}
@@ -70,14 +78,14 @@ pub struct Reports(BTreeMap<ReplicaKey, ReplicaDirectoryReport>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ReplicaDirectoryReport {
     directory: DirectoryId,
-    /// `None` until the controller has accepted the report. Then the metadata version by which
-    /// `directory` should appear as the replica's directory.
-    accepted_at: Option<ImageVersion>,
+    /// The metadata version at which to send the report again, unless `directory` has become the
+    /// replica's directory by then. `None` until the controller has accepted or deferred it.
+    resend_at: Option<ImageVersion>,
 }
 
 impl ReplicaDirectoryReport {
     fn is_due(&self, image: &MetadataImage) -> bool {
-        self.accepted_at
+        self.resend_at
             .is_none_or(|version| version <= image.version())
     }
 }
@@ -87,7 +95,7 @@ impl Reports {
     pub fn add(&mut self, key: ReplicaKey, directory: DirectoryId) {
         let report = ReplicaDirectoryReport {
             directory,
-            accepted_at: None,
+            resend_at: None,
         };
         self.0.insert(key, report);
     }
@@ -121,9 +129,16 @@ impl Reports {
     /// result.
     pub fn due(&self, image: &MetadataImage, count_max: usize) -> Vec<(ReplicaKey, DirectoryId)> {
         let due = self.0.iter().filter(|(_, report)| report.is_due(image));
-        due.map(|(key, report)| (*key, report.directory))
+        let new = due.clone().filter(|(_, report)| report.resend_at.is_none());
+        let repeated = due.filter(|(_, report)| report.resend_at.is_some());
+        new.chain(repeated)
+            .map(|(key, report)| (*key, report.directory))
             .take(count_max)
             .collect()
+    }
+
+    fn is_new(&self, key: ReplicaKey) -> bool {
+        self.0.get(&key).is_some_and(|it| it.resend_at.is_none())
     }
 
     /// Records the controller's answer to the report that the replica `key` is in the directory
@@ -137,7 +152,10 @@ impl Reports {
     ) {
         match (error, self.0.get_mut(&key)) {
             (ErrorCode::None, Some(report)) if report.directory == sent => {
-                report.accepted_at = Some(at);
+                report.resend_at = Some(at);
+            }
+            (ErrorCode::ReplicaNotAvailable, Some(report)) if report.directory == sent => {
+                report.resend_at = Some(at.next());
             }
             (ErrorCode::InvalidRequest, Some(report)) if report.directory == sent => {
                 // Drop the report, because the controller would refuse a retry too.
@@ -357,6 +375,27 @@ mod tests {
         assert_eq!(
             collect_due_reports(&mut reports, &image),
             [replica_key(500, 0)]
+        );
+    }
+
+    #[test]
+    fn a_report_that_waits_for_a_missing_disk_is_repeated_with_new_metadata_and_blocks_no_other() {
+        let image = image_with_topic(500, 3);
+        let mut reports = Reports::default();
+        let refusal = ErrorCode::ReplicaNotAvailable;
+        for key in [replica_key(500, 0), replica_key(500, 1)] {
+            reports.add(key, directory(8000));
+            reports.record_result(key, directory(8000), refusal, image.version());
+        }
+        assert!(collect_due_reports(&mut reports, &image).is_empty());
+        let entry = Entry {
+            decided_on: image.version().0,
+            records: Vec::new(),
+        };
+        reports.add(replica_key(500, 2), DIRECTORY_LOST);
+        assert_eq!(
+            collect_due_reports(&mut reports, &image.apply(&entry).image),
+            [replica_key(500, 2), replica_key(500, 0)]
         );
     }
 

@@ -86,6 +86,9 @@ pub enum Event {
     Vouched(bool),
     /// A heartbeat should be sent at once, for example because a data directory has failed.
     Urgent,
+    /// The quorum has a new leader. Until that controller hears from this broker, it may not elect
+    /// it in place of a leader that has died.
+    NewController,
     /// The node is shutting down.
     Stop {
         /// The timeout of the controlled shutdown. Zero skips the controlled shutdown.
@@ -215,6 +218,10 @@ impl Life {
                 }
             }
             Event::Urgent => self.expedite_next_call(now),
+            Event::NewController => {
+                self.failures = 0;
+                self.expedite_next_call(now);
+            }
             Event::Stop { patience } => self.begin_shutdown(now, patience, effects),
         }
         self.emit_due_effects(now, effects);

@@ -229,7 +229,13 @@ async fn describe_in_state(
         is_any_kept |= log.state == state;
         let replicas = found.get_mut(&(log.topic.clone(), log.partition));
         let mut replicas = replicas.into_iter().flatten();
-        if let Some(slot) = replicas.find(|one| one.broker == log.broker) {
+        let Some(slot) = replicas.find(|one| one.broker == log.broker) else {
+            continue;
+        };
+        if state == State::Offline && log.state == State::Intact {
+            // This log only stands in for the one on a missing disk, which may have more records.
+            slot.state = State::Offline;
+        } else {
             *slot = log;
         }
     }

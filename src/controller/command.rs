@@ -858,6 +858,15 @@ pub struct RegisterBroker {
     pub feature: FeatureRange,
 }
 
+impl RegisterBroker {
+    /// Derives `previous_epoch` from the broker epochs in the clean-shutdown markers of a node's
+    /// data directories. They prove a clean shutdown only if all directories have the same one.
+    pub fn epoch_proved_by(mut markers: impl Iterator<Item = Option<i64>>) -> Option<BrokerEpoch> {
+        let first = markers.next()??;
+        BrokerEpoch::from_wire(first).filter(|_| markers.all(|it| it == Some(first)))
+    }
+}
+
 /// Why a broker was not registered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegisterError {

@@ -24,6 +24,7 @@ mod heartbeat;
 mod isr;
 mod kept;
 mod mirrors;
+pub(crate) mod missing_disks;
 mod nodes;
 mod partitions;
 mod placement;
@@ -318,7 +319,7 @@ pub fn decide(
             Outcome::Balance,
         ),
         Command::RegisterBroker(command) => {
-            brokers::register(settings, image, command).map(Outcome::RegisterBroker)
+            brokers::register(settings, image, command, sessions).map(Outcome::RegisterBroker)
         }
         Command::ChangeBroker(command) => {
             brokers::change_broker_state(settings, image, command, sessions)

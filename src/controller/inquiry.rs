@@ -2,8 +2,9 @@
 //! complete replica can be elected. Pure: it uses no I/O and no clock.
 //!
 //! The caller sends the requests to the brokers, passes in their reports, and submits the resulting
-//! election command. The metadata is scanned in full only once. After that, the cost depends on the
-//! metadata changes and on the number of leaderless partitions.
+//! election command. The metadata is scanned in full only at first, and when a broker's directories
+//! change. Otherwise the cost depends on the metadata changes and on the number of leaderless
+//! partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,8 +18,9 @@ use ottla_storage::time::MonoMillis;
 use crate::Settings;
 use crate::command::{LogReport, PartitionLogs, RecoverPartitions};
 use crate::decide::RECORDS_PER_STEP_MAX;
+use crate::decide::missing_disks::{is_directory_missing, only_replica_without_home};
 use crate::decide::recovery::{
-    UncleanRecoveryPolicy, available_replicas, log_report_if_current, replica_to_elect,
+    UncleanRecoveryPolicy, log_report_if_current, replica_to_elect, replicas_to_ask,
 };
 
 /// A partition, by its topic and index.
@@ -30,7 +32,7 @@ const PARTITIONS_PER_REQUEST_MAX: usize = RECORDS_PER_STEP_MAX / 2;
 
 /// Tracks leaderless partitions, and collects reports on their replicas' logs in order to elect the
 /// most complete replica.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Inquiry {
     image: Option<Arc<MetadataImage>>,
     /// The partitions for which an operator has requested an unclean election. `None` means
@@ -40,7 +42,7 @@ pub struct Inquiry {
     leaderless: BTreeMap<PartitionKey, LeaderlessPartition>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct LeaderlessPartition {
     partition: Arc<PartitionImage>,
     policy: UncleanRecoveryPolicy,
@@ -71,9 +73,9 @@ impl Inquiry {
         self.leaderless.len()
     }
 
-    /// Updates the set of leaderless partitions from the latest image. Partitions with only one
-    /// replica are not tracked. Nothing is tracked if the feature level is too low for
-    /// `Feature::Repair`.
+    /// Updates the set of leaderless partitions from the latest image. A partition with only one
+    /// replica is tracked only while its directory is missing or unknown. Nothing is tracked if the
+    /// feature level is too low for `Feature::Repair`.
     pub fn follow(&mut self, settings: &Settings, image: &Arc<MetadataImage>) {
         if !image.supports(Feature::Repair) {
             self.image = None;
@@ -93,14 +95,16 @@ impl Inquiry {
                 if !delta.configs.is_empty() || !delta.topics_deleted.is_empty() {
                     changed.extend(self.leaderless.keys());
                 }
-            }
-            (None, Some(chosen)) => changed.clone_from(chosen),
-            (None, None) => {
-                for topic in image.topics().iter() {
-                    let leaderless = topic.partitions().filter(|(_, one)| one.leader.is_none());
-                    changed.extend(leaderless.map(|(index, _)| (topic.id(), index)));
+                let mut brokers = delta.brokers.values();
+                if brokers.any(|it| {
+                    let both = it.old.as_ref().zip(it.new.as_ref());
+                    both.is_some_and(|(old, new)| old.directories != new.directories)
+                }) {
+                    changed.extend(leaderless_partitions(image));
                 }
             }
+            (None, Some(chosen)) => changed.clone_from(chosen),
+            (None, None) => changed.extend(leaderless_partitions(image)),
         }
         for key in changed {
             self.update_leaderless_partition(settings, image, key);
@@ -121,7 +125,11 @@ impl Inquiry {
         let Some((topic, partition)) = found else {
             return;
         };
-        if partition.leader.is_some() || partition.replicas.len() == 1 || !is_covered {
+        let is_missing = |id: &BrokerId| is_directory_missing(image, partition, *id);
+        let needs_reports = partition.replicas.len() > 1
+            || partition.replicas.iter().any(is_missing)
+            || only_replica_without_home(partition).is_some();
+        if partition.leader.is_some() || !needs_reports || !is_covered {
             return;
         }
         let (reports, since) = old.map_or((Vec::new(), MonoMillis::ZERO), |old| {
@@ -142,6 +150,12 @@ impl Inquiry {
         self.leaderless.insert(key, entry);
     }
 
+    /// The reports that have arrived for a partition, and when the first of them did.
+    pub fn reports(&self, key: PartitionKey) -> Option<(&[LogReport], MonoMillis)> {
+        let one = self.leaderless.get(&key)?;
+        Some((&one.reports, one.since))
+    }
+
     /// Returns, for each broker, the partitions whose logs the broker should be asked about. The
     /// caller increments `round` with each call, so that the partitions take turns if they do not
     /// all fit into one request.
@@ -160,7 +174,7 @@ impl Inquiry {
             if !one.policy.needs_log_reports(&one.partition) {
                 continue;
             }
-            for broker in available_replicas(image, &one.partition) {
+            for broker in replicas_to_ask(image, &one.partition, one.policy) {
                 if log_report_if_current(image, &one.partition, &one.reports, broker).is_none() {
                     let keys = questions.entry(broker).or_default();
                     keys.push(*key);
@@ -225,4 +239,11 @@ impl Inquiry {
             is_chosen: self.chosen.is_some(),
         })
     }
+}
+
+fn leaderless_partitions(image: &MetadataImage) -> impl Iterator<Item = PartitionKey> {
+    image.topics().iter().flat_map(|topic| {
+        let leaderless = topic.partitions().filter(|(_, one)| one.leader.is_none());
+        leaderless.map(|(index, _)| (topic.id(), index))
+    })
 }

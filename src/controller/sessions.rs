@@ -15,8 +15,7 @@
 //! - A broker is also fenced if its address refuses a test connection (a probe). If the broker then
 //!   sends a heartbeat, it is alive and something else is refusing the connections. Refused probes
 //!   of that broker are then ignored for one session timeout.
-//! - A partition can wait for its last leader while that broker's session lasts: see
-//!   [`last_leaders`].
+//! - A partition can wait for its last leader: see [`last_leaders`].
 
 pub(crate) mod last_leaders;
 
@@ -39,20 +38,24 @@ const FENCE_RETRY_PAUSE: Duration = Duration::from_millis(500);
 const SILENCE_BEFORE_BROKER_IS_REPORTED: Duration = Duration::from_secs(1);
 
 /// The brokers' sessions during one term of the controller.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub struct Sessions {
     timeout: Duration,
     by_broker: BTreeMap<BrokerId, Session>,
-    /// How long a partition waits for its last leader at most.
+    /// How long a partition waits for a last leader that runs but cannot lead.
     last_leader_timeout: Duration,
     last_leader_waits: Waits,
     /// When the last command arrived. Decisions read no clock, so they judge the waits by this time.
     heard_at: MonoMillis,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Hash)]
 struct Session {
     epoch: BrokerEpoch,
+    /// When the broker registered or this controller became active, whichever was later.
+    began_at: MonoMillis,
+    /// Whether this controller has had a sign of life from the process.
+    is_heard: bool,
     /// When the broker is due to be fenced, unless the session is renewed. `Sessions::end` sets
     /// this to zero to mark the process as dead.
     deadline: MonoMillis,
@@ -69,7 +72,7 @@ struct Session {
 
 /// Whether the controller may fence a broker because its address refuses a test connection (a
 /// probe).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum FencingByProbeState {
     /// The controller fences the broker if the broker's address refuses a test connection (a
     /// probe). This is the initial state.
@@ -83,10 +86,12 @@ enum FencingByProbeState {
 }
 
 impl Session {
-    fn new(broker: &BrokerImage, deadline: MonoMillis) -> Self {
+    fn new(broker: &BrokerImage, now: MonoMillis, timeout: Duration) -> Self {
         Self {
             epoch: broker.epoch,
-            deadline,
+            began_at: now,
+            is_heard: true,
+            deadline: now.saturating_add(timeout),
             applied: ImageVersion::default(),
             stopping_since: None,
             probe: FencingByProbeState::Possible,
@@ -129,53 +134,69 @@ impl Sessions {
         self.by_broker.clear();
         self.heard_at = now;
         self.last_leader_waits = Waits::NONE;
-        self.await_absent(now, Absence::all_in(image));
+        self.last_leader_waits.begin(now, Absence::all_in(image));
         self.observe(now, image);
+        for session in self.by_broker.values_mut() {
+            session.is_heard = false;
+        }
     }
 
     /// Starts the waits for the last leaders that leave their ISRs in `group`. Call this before the
     /// group is committed, because the outcome of a commit can be unknown.
     pub fn await_last_leaders(&mut self, now: MonoMillis, group: &DecidedGroup) {
-        self.await_absent(now, group.absences.clone());
+        self.last_leader_waits.begin(now, group.absences.clone());
     }
 
-    fn await_absent(&mut self, now: MonoMillis, absences: Vec<Absence>) {
-        let until = now.saturating_add(self.last_leader_timeout);
-        self.last_leader_waits.begin(absences, until);
-    }
-
-    /// Whether only `leader`, the last leader of a partition, may be elected there.
+    /// Whether only `leader`, the last leader of a partition, may be elected there. `successors`
+    /// are the replicas that could lead in its place.
     pub(crate) fn awaits_last_leader(
         &self,
         image: &MetadataImage,
         key: PartitionKey,
         leader: BrokerId,
+        successors: &[BrokerId],
     ) -> bool {
-        self.is_running(leader)
-            && self
-                .last_leader_waits
-                .holds(self.heard_at, image, key, leader)
+        let Some(since) = self.last_leader_waits.since(image, key, leader) else {
+            return false;
+        };
+        let is_expected = self.running_for(leader).is_some_and(|running| {
+            running.min(self.heard_at.since(since)) < self.last_leader_timeout
+        });
+        let has_waited =
+            |id: &BrokerId| *id != leader && self.running_for(*id) >= Some(self.timeout);
+        is_expected || !successors.iter().any(has_waited)
+    }
+
+    /// How long the broker's session has lasted, or `None` if it has expired.
+    fn running_for(&self, broker: BrokerId) -> Option<Duration> {
+        let session = self.by_broker.get(&broker)?;
+        (session.deadline > self.heard_at).then(|| self.heard_at.since(session.began_at))
+    }
+
+    /// Whether the broker's process was registered before this controller became active, and has
+    /// given no sign of life since.
+    pub fn is_unheard(&self, broker: BrokerId) -> bool {
+        self.by_broker.get(&broker).is_some_and(|it| !it.is_heard)
     }
 
     /// Whether the broker's session has not expired. It may be fenced.
     pub(crate) fn is_running(&self, broker: BrokerId) -> bool {
-        let session = self.by_broker.get(&broker);
-        session.is_some_and(|it| it.deadline > self.heard_at)
+        self.running_for(broker).is_some()
     }
 
     /// Starts a session for each new broker registration in the image, and drops the sessions of
     /// registrations that no longer exist. Also tracks the progress of controlled shutdowns.
     pub fn observe(&mut self, now: MonoMillis, image: &MetadataImage) {
-        self.last_leader_waits.forget_ended(now, image);
+        self.last_leader_waits
+            .forget_ended(now, self.last_leader_timeout, image);
         let brokers = image.brokers();
         self.by_broker.retain(|id, session| {
             brokers
                 .find(*id)
                 .is_some_and(|broker| broker.epoch == session.epoch)
         });
-        let deadline = now.saturating_add(self.timeout);
         for broker in brokers.iter() {
-            let begin = || Session::new(broker, deadline);
+            let begin = || Session::new(broker, now, self.timeout);
             let session = self.by_broker.entry(broker.id).or_insert_with(begin);
             if !broker.in_controlled_shutdown {
                 session.stopping_since = None;
@@ -266,6 +287,7 @@ impl Sessions {
         let deadline = now.saturating_add(self.timeout);
         let session = self.find_mut(broker, epoch)?;
         session.deadline = deadline;
+        session.is_heard = true;
         session.is_silent = false;
         Some(session)
     }

@@ -77,6 +77,9 @@ pub use unmounted::NotMounted;
 
 /// How long a stopping node tries to transfer the leadership of its partitions to other brokers.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the last active broker tries to tell the controller that it stops. Its partitions then
+/// wait for it, which they would not after a kill. Often there is no controller left to answer.
+const LAST_BROKER_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 /// The shorter limit for a node whose address has changed. The other nodes may be unable to reach
 /// it.
 const RESTART_HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -156,7 +159,7 @@ pub enum StartError {
     #[error(
         "{} and {} both hold the cluster's metadata, and only one of them can be used. Choose the directory that was first \
          in --data while your topics were in use, and list it first. Then move the subdirectory `raft` out of the other one, \
-         and start the node again (see docs/cluster.md)",
+         and start the node again. If partitions have directories that end in `-stray`, adopt them first (see docs/cluster.md)",
         dirs[0].display(), dirs[1].display()
     )]
     TwoQuorumLogs {
@@ -688,13 +691,17 @@ impl Node {
             return;
         };
         let image = self.broker.metadata.image();
-        let mut others = image
-            .brokers()
-            .iter()
-            .filter(|one| one.id != self.broker.id);
-        let patience = if others.any(|other| other.is_active()) {
+        let others = || {
+            image
+                .brokers()
+                .iter()
+                .filter(|one| one.id != self.broker.id)
+        };
+        let patience = if others().any(|other| other.is_active()) {
             tracing::info!("stopping: transferring partition leadership to other brokers");
             timeout
+        } else if others().next().is_some() {
+            LAST_BROKER_SHUTDOWN_TIMEOUT.min(timeout)
         } else {
             Duration::ZERO
         };
@@ -757,6 +764,7 @@ fn start_controller_clients(
         broker.clone(),
         channel,
         registration,
+        quorum.watch_leadership(),
         on_end,
     ))
 }

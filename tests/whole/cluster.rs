@@ -1,6 +1,7 @@
 //! Three nodes as real processes: they find each other, agree on what there is, and miss one that
 //! dies.
 
+mod absences;
 mod bootstrap;
 mod controllers;
 mod copies;

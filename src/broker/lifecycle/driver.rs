@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_controller::command::RegisterBroker;
 use ottla_metadata::record::FEATURE;
 use ottla_metadata::{BrokerEpoch, ImageVersion};
+use ottla_raft::Leadership;
 use ottla_storage::DirectoryId;
 use ottla_storage::log_dir::LogDir;
 use ottla_telemetry::clock;
@@ -89,6 +90,7 @@ struct Driver {
     health_checks: Interval,
     call: Option<ControllerCall>,
     events: mpsc::Receiver<Event>,
+    leadership: watch::Receiver<Leadership>,
     state: watch::Sender<State>,
     on_end: ExitCallback,
 }
@@ -101,6 +103,7 @@ impl Lifecycle {
         broker: Arc<Broker>,
         channel: ControllerChannel,
         registration: Registration,
+        leadership: watch::Receiver<Leadership>,
         on_end: ExitCallback,
     ) -> Self {
         let (event_sender, events) = mpsc::channel(EVENT_QUEUE_CAPACITY);
@@ -129,6 +132,7 @@ impl Lifecycle {
             life,
             call: None,
             events,
+            leadership,
             state: state_sender,
             on_end,
         };
@@ -190,7 +194,7 @@ impl Driver {
     }
 
     /// Waits for the next input: the result of a call, an event from the node, a change of a
-    /// directory, or a timer.
+    /// directory or of the controller, or a timer.
     async fn next_input(&mut self) -> DriverInput {
         let wait = self.life.next_deadline().map(|at| at.since(clock::mono()));
         let due = async {
@@ -217,6 +221,10 @@ impl Driver {
             },
             () = self.broker.replicas.directory_lost() => self.on_directory_failure(),
             () = self.broker.replicas.directory_states_changed() => DriverInput::Event(Event::Urgent),
+            Ok(()) = self.leadership.changed() => {
+                let has_leader = self.leadership.borrow().leader.is_some();
+                DriverInput::Event(if has_leader { Event::NewController } else { Event::Tick })
+            }
             _ = self.health_checks.tick() => self.check_health(),
             () = self.watchdog.await_followers(&self.broker) => DriverInput::Event(Event::Vouched(self.watchdog.vouches())),
             () = due => DriverInput::Event(Event::Tick),
@@ -330,6 +338,9 @@ impl Driver {
                 if wants_fence && wants_shut_down {
                     self.warn_of_unfinished_leadership_transfers();
                 }
+                let is_reporting_directories = self.life.state() < State::Running
+                    && !self.broker.replicas.in_doubt().is_answered();
+                let wants_fence = wants_fence || is_reporting_directories;
                 let request = self.heartbeat_request(wants_fence, wants_shut_down);
                 let channel = self.channel.clone();
                 let broker = self.broker.clone();

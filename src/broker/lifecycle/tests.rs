@@ -77,6 +77,18 @@ fn an_unhealthy_broker_asks_to_be_fenced_until_it_recovers() {
     );
 }
 
+#[test]
+fn a_new_controller_gets_a_heartbeat_at_once_even_after_failed_calls() {
+    let mut story = Harness::with_running_broker();
+    for _ in 0..2 {
+        assert_eq!(
+            story.handle_event(Event::NewController),
+            [heartbeat_effect(false, false)]
+        );
+        assert_eq!(story.handle_event(Event::Failed), []);
+    }
+}
+
 fn epoch() -> BrokerEpoch {
     BrokerEpoch::from_wire(7).unwrap()
 }

@@ -208,16 +208,12 @@ pub(super) fn offline_replicas_problem(broker: &Broker, image: &MetadataImage) -
 /// broker can tell the two apart.
 pub(super) fn missing_directory_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let own = broker.replicas.directories();
-    let is_missing =
-        |id| Location::of(id) == Location::Directory && own.iter().all(|dir| dir.id() != id);
+    let is_missing = |id| own.iter().all(|dir| dir.id() != id);
     let mut counts = BTreeMap::<_, usize>::new();
     let partitions = image.topics().iter().flat_map(|topic| topic.partitions());
     for (_, partition) in partitions.filter(|(_, it)| it.leader.is_none()) {
-        let members = [&partition.isr, &partition.elr, &partition.last_known_elr];
-        if members.iter().any(|ids| ids.contains(&broker.id))
-            && let Some(id) = partition
-                .directory_of(broker.id)
-                .filter(|id| is_missing(*id))
+        if partition.is_member(broker.id)
+            && let Some(id) = partition.home_of(broker.id).filter(|id| is_missing(*id))
         {
             *counts.entry(id).or_default() += 1;
         }

@@ -54,7 +54,12 @@ impl Kind {
     }
 
     /// Why the election cannot succeed, as far as the metadata show.
-    fn obstacle(self, partition: &Partition, drained: &BTreeSet<i32>) -> Option<String> {
+    fn obstacle(
+        self,
+        metadata: &Metadata,
+        partition: &Partition,
+        drained: &BTreeSet<i32>,
+    ) -> Option<String> {
         match self {
             Self::Preferred => {
                 let first = partition.replicas.first()?;
@@ -66,11 +71,10 @@ impl Kind {
                     .then(|| format!("its preferred replica on broker {first} is not in sync"))
             }
             Self::Unclean => {
-                let is_offline = partition
-                    .replicas
-                    .iter()
-                    .all(|id| partition.offline.contains(id));
-                is_offline.then(|| "none of its replicas is available".to_owned())
+                // A broker that runs without the replica's disk can lead with an empty log.
+                let is_running = |id| metadata.brokers.contains_key(id);
+                (!partition.replicas.iter().any(is_running))
+                    .then(|| "none of its replicas is available".to_owned())
             }
         }
     }
@@ -139,7 +143,7 @@ fn needed(metadata: &Metadata, kind: Kind, drained: &BTreeSet<i32>) -> Vec<Outco
                     partition: *index,
                     leader: partition.leader,
                     status: "failed",
-                    error: kind.obstacle(partition, drained),
+                    error: kind.obstacle(metadata, partition, drained),
                 });
             }
         }

@@ -61,4 +61,8 @@ pub enum AssignReplicaError {
     /// metadata records.
     #[error("the request changes too many partitions at once")]
     NotAttempted,
+    /// The partition waits for the directory that the metadata name. The broker should repeat the
+    /// report when the metadata have changed.
+    #[error("the partition waits for the missing directory of this replica")]
+    DirectoryAwaited,
 }

@@ -16,7 +16,7 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use ottla_metadata::ids::{DIRECTORY_LOST, Location, is_reserved_directory};
+use ottla_metadata::ids::{Location, is_reserved_directory};
 use ottla_metadata::image::{Assignments, BrokerImage};
 use ottla_metadata::record::{BrokerChange, Record};
 use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage, PartitionImage};
@@ -24,6 +24,7 @@ use ottla_storage::ids::DirectoryId;
 
 use crate::Sessions;
 use crate::command::{BrokerState, ChangeBroker, ChangeBrokerError, RegisterBroker, RegisterError};
+use crate::decide::missing_disks::lost_directory_id;
 use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings, features};
 
@@ -53,6 +54,7 @@ pub(super) fn register(
     settings: &Settings,
     image: &MetadataImage,
     command: &RegisterBroker,
+    sessions: &Sessions,
 ) -> Decision<Result<BrokerEpoch, RegisterError>> {
     if let Err(error) = check_registration(image, command) {
         return Decision::last_step(Vec::new(), Err(error));
@@ -77,7 +79,9 @@ pub(super) fn register(
     }
     let integrity =
         |partition: &PartitionImage| replica_integrity_after_restart(old, command, partition);
-    let (mut records, is_last) = remove_from_isrs(settings, image, command.broker, integrity);
+    let eligibility = LeaderEligibility::new(image).awaiting_last_leader(sessions);
+    let (mut records, is_last) =
+        remove_from_isrs(settings, image, command.broker, eligibility, integrity);
     if is_last {
         let registered = BrokerImage {
             id: command.broker,
@@ -118,7 +122,8 @@ fn replica_integrity_after_restart(
     partition: &PartitionImage,
 ) -> ReplicaIntegrity {
     let is_there = |directory: &DirectoryId| command.directories.contains(directory);
-    let Some(directory) = partition.directory_of(command.broker) else {
+    let home = partition.home_of(command.broker);
+    let Some(directory) = home.or_else(|| partition.directory_of(command.broker)) else {
         return ReplicaIntegrity::Unclean;
     };
     let Some(old) = old else {
@@ -127,18 +132,20 @@ fn replica_integrity_after_restart(
     let has_all = old.directories.iter().all(is_there);
     let location = Location::of(directory);
     if location == Location::Unassigned && !has_all {
-        return ReplicaIntegrity::Lost;
+        let mut missing = old.directories.iter().copied().filter(|it| !is_there(it));
+        return ReplicaIntegrity::Lost(missing.next().filter(|_| missing.next().is_none()));
     }
     let is_proved = command.previous_epoch == Some(old.epoch);
     // The metadata does not say which directory holds an unassigned or damaged replica. Such a
     // replica can therefore be `Clean` only if the broker still has all its previous directories.
     let is_unplaced = matches!(location, Location::Unassigned | Location::Damaged);
+    // A disk that the last process did not have shows an older epoch too.
+    let is_older_copy = command.previous_epoch.is_some_and(|it| it < old.epoch)
+        && old.directories.iter().any(is_there)
+        && home.as_ref().is_none_or(is_there);
     if is_proved && ((is_unplaced && has_all) || is_there(&directory)) {
         ReplicaIntegrity::Clean
-    } else if command
-        .previous_epoch
-        .is_some_and(|epoch| epoch < old.epoch)
-    {
+    } else if is_older_copy {
         ReplicaIntegrity::Restored
     } else {
         ReplicaIntegrity::Unclean
@@ -203,7 +210,17 @@ pub(super) fn change_broker_state(
         Err(error) => return Decision::last_step(Vec::new(), Err(error)),
     };
     let (records, is_last) = match command.to {
-        BrokerState::Fenced => fence(settings, image, broker, LeaderEligibility::new(image)),
+        BrokerState::Fenced => {
+            let eligibility = LeaderEligibility::new(image);
+            // A broker that was already gone when this controller began may have stopped cleanly.
+            let eligibility =
+                if sessions.is_unheard(broker.id) && sessions.is_gone(broker.id, broker.epoch) {
+                    eligibility.awaiting_last_leader(sessions)
+                } else {
+                    eligibility.with_sessions(sessions)
+                };
+            fence(settings, image, broker, eligibility)
+        }
         BrokerState::Unfenced => unfence(settings, image, broker, sessions),
         BrokerState::ShuttingDown => advance_controlled_shutdown(settings, image, broker),
         BrokerState::Unregistered => unregister(settings, image, broker),
@@ -295,8 +312,10 @@ fn unregister(
     image: &MetadataImage,
     broker: &BrokerImage,
 ) -> (Vec<Record>, bool) {
-    let (mut records, is_last) =
-        remove_from_isrs(settings, image, broker.id, |_| ReplicaIntegrity::Unclean);
+    let eligibility = LeaderEligibility::new(image);
+    let (mut records, is_last) = remove_from_isrs(settings, image, broker.id, eligibility, |_| {
+        ReplicaIntegrity::Unclean
+    });
     if is_last {
         let epoch = broker.epoch.get();
         records.push(Record::BrokerRemoval {
@@ -335,8 +354,8 @@ enum ReplicaIntegrity {
     /// that its log is complete.
     Restored,
     /// The replica may have lost acknowledged records, as with `Unclean`. In addition, it is
-    /// unknown which directory holds it, if any.
-    Lost,
+    /// unknown which directory holds it, if any. If exactly one is missing, the variant names it.
+    Lost(Option<DirectoryId>),
 }
 
 /// Removes a broker from its ISRs. The broker has lost no records, so its replicas can stay
@@ -368,10 +387,11 @@ fn remove_from_isrs(
     settings: &Settings,
     image: &MetadataImage,
     broker: BrokerId,
+    eligibility: LeaderEligibility<'_>,
     integrity: impl Fn(&PartitionImage) -> ReplicaIntegrity,
 ) -> (Vec<Record>, bool) {
     let mut records = Vec::new();
-    let eligibility = LeaderEligibility::new(image).with_inactive_broker(broker);
+    let eligibility = eligibility.with_inactive_broker(broker);
     let is_concerned = |partition: &PartitionImage| {
         partition.has_replica(broker)
             && match integrity(partition) {
@@ -379,7 +399,7 @@ fn remove_from_isrs(
                 ReplicaIntegrity::Unclean => {
                     partition.isr.contains(&broker) || partition.elr.contains(&broker)
                 }
-                ReplicaIntegrity::Restored | ReplicaIntegrity::Lost => true,
+                ReplicaIntegrity::Restored | ReplicaIntegrity::Lost(_) => true,
             }
     };
     let leave = |update: &mut PartitionUpdate<'_>| match integrity(update.state_before_update()) {
@@ -393,9 +413,9 @@ fn remove_from_isrs(
         ReplicaIntegrity::Unclean | ReplicaIntegrity::Restored => {
             update.remove_from_isr_and_elr(broker);
         }
-        ReplicaIntegrity::Lost => {
+        ReplicaIntegrity::Lost(missing) => {
             update.remove_from_isr_and_elr(broker);
-            update.set_directory(broker, DIRECTORY_LOST);
+            update.set_directory(broker, lost_directory_id(image, missing));
         }
     };
     let is_last = update_matching_partitions(

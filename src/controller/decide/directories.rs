@@ -9,6 +9,8 @@
 //! - An out-of-sync replica whose previous directory is offline counts as a new copy, and does not
 //!   inherit the old copy's eligibility to lead. If the previous directory is still online, the log
 //!   has merely moved and has all its records.
+//! - The report of a new copy is refused while the partition waits for the previous directory: see
+//!   [`missing_disks`](super::missing_disks).
 
 use std::collections::BTreeSet;
 
@@ -21,6 +23,7 @@ use ottla_storage::ids::DirectoryId;
 use crate::Sessions;
 use crate::command::{AssignReplicaError, AssignReplicas, AssignedReplicas, ChangeBrokerError};
 use crate::decide::brokers::registration_if_epoch_current;
+use crate::decide::missing_disks::{is_directory_awaited, is_directory_missing, lost_directory_id};
 use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings};
 
@@ -89,6 +92,10 @@ impl DirectoryAssigner<'_> {
         let (index, partition) = found.ok_or(AssignReplicaError::UnknownPartition)?;
         let known = partition.directory_of(self.broker.id);
         let known = known.ok_or(AssignReplicaError::NotReplica)?;
+        let is_elsewhere = partition.home_of(self.broker.id) != Some(directory);
+        if is_elsewhere && is_directory_awaited(self.image, partition, self.broker.id) {
+            return Err(AssignReplicaError::DirectoryAwaited);
+        }
         if self.records.len() >= RECORDS_PER_STEP_MAX {
             return Err(AssignReplicaError::NotAttempted);
         }
@@ -96,7 +103,7 @@ impl DirectoryAssigner<'_> {
         let steps_aside =
             Location::of(directory) == Location::Lost && partition.isr.contains(&self.broker.id);
         let eligibility = if steps_aside {
-            eligibility.at_own_request()
+            eligibility.awaiting_last_leader(self.sessions)
         } else {
             eligibility.with_sessions(self.sessions)
         };
@@ -122,20 +129,24 @@ impl DirectoryAssigner<'_> {
         directory: DirectoryId,
     ) {
         let id = self.broker.id;
-        let from = Location::of(known);
+        let home = partition.home_of(id);
         let to = Location::of(directory);
         let was_elsewhere =
-            from == Location::Directory && known != directory && !self.broker.is_online(known);
+            home != Some(directory) && is_directory_missing(self.image, partition, id);
         // Remove an out-of-sync replica from the ELRs if it was in an offline directory and is now
         // reported elsewhere. It then has a new log, which may lack records. Do not do this if it
         // is reported as lost, because its old directory may yet come back.
         if was_elsewhere && to != Location::Lost && !partition.isr.contains(&id) {
             update.remove_from_isr_and_all_elrs(id);
         }
-        if is_lost_or_damaged(known) && !is_lost_or_damaged(directory) {
+        if is_lost_or_damaged(known) && home.is_none() && !is_lost_or_damaged(directory) {
             update.mark_log_as_possibly_replaced(id);
         }
-        update.set_directory(id, directory);
+        let stored = match to {
+            Location::Lost => lost_directory_id(self.image, home),
+            _ => directory,
+        };
+        update.set_directory(id, stored);
         if !self.broker.is_online(directory) && to != Location::Damaged {
             update.remove_from_isr(id);
         }

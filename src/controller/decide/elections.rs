@@ -13,6 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_metadata::feature::Feature;
 use ottla_metadata::image::Assignments;
 use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
@@ -21,6 +22,7 @@ use crate::command::{
     ElectLeaders, ElectionError, ElectionKind, OperationTooLarge, TopicElections,
 };
 use crate::decide::brokers::update_matching_partitions;
+use crate::decide::missing_disks::replicas_without_disks;
 use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::recovery::available_replicas;
 use crate::decide::{Decision, Settings};
@@ -209,9 +211,14 @@ impl LeaderElector<'_> {
         if self.kind == ElectionKind::Preferred {
             update.request_preferred_election();
         }
-        let needs_answers = self.kind == ElectionKind::Unclean
-            && update.unclean_election_needs_log_comparison()
+        let compares_logs = update.unclean_election_needs_log_comparison()
             && available_replicas(self.image, partition).next().is_some();
+        let may_start_empty = self.image.supports(Feature::Repair)
+            && replicas_without_disks(self.image, partition)
+                .next()
+                .is_some();
+        let needs_answers =
+            self.kind == ElectionKind::Unclean && (compares_logs || may_start_empty);
         let facts = update.build_records(topic.id(), index);
         if needs_answers && facts.as_ref().is_none_or(|it| it.change.leader.is_none()) {
             return Err(ElectionError::NotAnswered);

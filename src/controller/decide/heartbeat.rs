@@ -47,12 +47,9 @@ pub(super) fn handle_heartbeat(
         };
     }
     let next = next_state(image, broker, command, sessions);
-    let eligibility = LeaderEligibility::new(image);
     let (records, is_last) = match next {
-        LifecycleState::Fenced if command.asks_to_step_aside() => {
-            fence(settings, image, broker, eligibility.at_own_request())
-        }
         LifecycleState::Fenced | LifecycleState::ShutDown => {
+            let eligibility = LeaderEligibility::new(image).awaiting_last_leader(sessions);
             fence(settings, image, broker, eligibility)
         }
         // Call `unfence` even for an unfenced broker. It holds the elections that have waited for a

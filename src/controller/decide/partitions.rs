@@ -19,7 +19,7 @@
 //!   minimum (KIP-966). The high watermark does not advance in that state, so these replicas have
 //!   all committed records and can lead. The ELR is always enabled in ottla.
 //! - In a planned change, a running leader is replaced only with its consent: see [`handover`].
-//! - If the last member of the ISR leaves at its own request, the partition waits for it: see
+//! - If the last member of the ISR leaves without having crashed, the partition waits for it: see
 //!   [`last_leader`].
 //! - From feature level 7 on, the `recovery` module chooses the leader if a partition has several
 //!   replicas and none of them is eligible.
@@ -52,7 +52,7 @@ use crate::decide::Settings;
 use crate::decide::recovery::is_unfinished_copy;
 use crate::decide::topics::sole_directory_of_broker;
 use handover::HandoverState;
-use last_leader::LastLeaderWait;
+use last_leader::{Awaited, LastLeaderWait};
 
 pub(super) use handover::PartitionRecords;
 
@@ -166,8 +166,7 @@ pub(super) struct PartitionUpdate<'a> {
     forgotten: Option<BrokerId>,
     /// The leader that an unclean recovery or an operator has chosen.
     appointed: Option<BrokerId>,
-    /// The last leader, if the partition waits for it and no other replica may be elected.
-    awaited: Option<BrokerId>,
+    awaited: Awaited,
     /// The replicas that get a new directory in this change.
     moved: Vec<(BrokerId, DirectoryId)>,
     min_insync_replicas: MinInsyncReplicas,
@@ -215,7 +214,7 @@ impl<'a> PartitionUpdate<'a> {
             unclean: Vec::new(),
             forgotten: None,
             appointed: None,
-            awaited: None,
+            awaited: Awaited::Nobody,
             moved: Vec::new(),
             min_insync_replicas,
             is_unclean_election_allowed,
@@ -371,7 +370,10 @@ impl<'a> PartitionUpdate<'a> {
         index: PartitionIndex,
     ) -> Option<PartitionRecords> {
         match self.appointed {
-            Some(leader) if self.isr.contains(&leader) => self.leader = Some(leader),
+            Some(leader) if self.isr.contains(&leader) => {
+                self.leader = Some(leader);
+                self.update_elr();
+            }
             Some(leader) => {
                 self.set_unclean_leader(leader);
                 self.complete_decommission_if_ready();
@@ -441,8 +443,15 @@ impl<'a> PartitionUpdate<'a> {
         self.complete_reassignment_if_ready();
         self.eject_replicas_on_full_disks();
         self.eject_unhealthy_replicas(topic);
+        if self.must_await_sign_of_life() {
+            self.awaited = Awaited::SignOfLife;
+            self.leader = None;
+            return self.update_elr();
+        }
         self.update_elr();
-        self.awaited = self.awaited_last_leader((topic, index));
+        if let Some(leader) = self.awaited_last_leader((topic, index)) {
+            self.awaited = Awaited::LastLeader(leader);
+        }
         if !self.keeps_coordinator_despite_full_disk(topic) {
             self.elect_leader();
         }
@@ -451,7 +460,8 @@ impl<'a> PartitionUpdate<'a> {
     /// The directories of all replicas, or `None` if no replica has a new directory.
     fn directories_if_changed(&self) -> Option<Vec<[u8; 16]>> {
         let is_news = |(broker, directory): &(BrokerId, DirectoryId)| {
-            self.replicas.contains(broker) && self.old.directory_of(*broker) != Some(*directory)
+            self.replicas.contains(broker)
+                && self.old.stored_directory_of(*broker) != Some(*directory)
         };
         if !self.moved.iter().any(is_news) {
             return None;
@@ -469,7 +479,7 @@ impl<'a> PartitionUpdate<'a> {
     fn directory_of(&self, broker: BrokerId) -> Option<DirectoryId> {
         let moved = self.moved.iter().find(|(moved, _)| *moved == broker);
         moved.map_or_else(
-            || self.old.directory_of(broker),
+            || self.old.stored_directory_of(broker),
             |(_, directory)| Some(*directory),
         )
     }
@@ -649,9 +659,10 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Updates the eligible leader replicas (ELR, KIP-966). While the ISR is below its minimum,
     /// replicas that leave the ISR without data loss join the ELR. Once the ISR reaches the minimum
-    /// again, the ELR is cleared.
+    /// again, the ELR is cleared. An ISR without a leader commits nothing, whatever its size.
     fn update_elr(&mut self) {
-        if self.isr.len() >= self.min_isr() {
+        let stays_leaderless = self.awaited == Awaited::SignOfLife;
+        if self.isr.len() >= self.min_isr() && !stays_leaderless {
             self.elr.clear();
             self.last_known_elr.clear();
             return;
@@ -667,8 +678,15 @@ impl<'a> PartitionUpdate<'a> {
         self.elr.retain(|member| {
             !isr.contains(member) && !unclean.contains(member) && replicas.contains(member)
         });
-        let last_leader = self.old.leader.or_else(|| self.old.isr.first().copied());
-        let last_leader = last_leader.filter(|_| self.isr.is_empty() && !self.old.isr.is_empty());
+        let last_member = self
+            .old
+            .isr
+            .first()
+            .filter(|_| self.last_known_elr.is_empty());
+        let last_leader = match self.old.leader {
+            Some(leader) => (self.isr.is_empty() || stays_leaderless).then_some(leader),
+            None => last_member.copied().filter(|_| self.isr.is_empty()),
+        };
         if self.eligibility.supports_log_reports() {
             self.update_last_known_elr(last_leader);
         } else {
@@ -678,7 +696,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// Updates the last known ELR while the ISR is below its minimum size. Adds the former ISR and
     /// ELR members that may have lost acknowledged records. Also adds `last_leader`, which is set
-    /// only if the ISR has just become empty.
+    /// only if that leader has just left without a successor from the ISR.
     ///
     /// `last_leader` is put first, because after a downgrade below feature level 7 the controller
     /// elects the first entry.
@@ -775,7 +793,7 @@ impl<'a> PartitionUpdate<'a> {
     /// Returns `None` if the choice must be left to the `recovery` module, which first compares the
     /// replicas' logs.
     fn choose_unclean_leader(&self) -> Option<BrokerId> {
-        if self.unclean_election_needs_log_comparison() || self.awaited.is_some() {
+        if self.unclean_election_needs_log_comparison() || self.awaited != Awaited::Nobody {
             return None;
         }
         let last_known = self.last_known_elr.first().copied();
@@ -805,7 +823,8 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     fn is_eligible_by_isr_or_elr(&self, broker: BrokerId) -> bool {
-        let may_succeed = self.isr.is_empty() && self.awaited.is_none_or(|it| it == broker);
+        let may_succeed = self.isr.is_empty()
+            && [Awaited::Nobody, Awaited::LastLeader(broker)].contains(&self.awaited);
         self.isr.contains(&broker) || (may_succeed && self.elr.contains(&broker))
     }
 

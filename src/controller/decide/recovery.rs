@@ -14,6 +14,8 @@
 //! - If the topic allows unclean elections, or an operator requests one, the controller can elect
 //!   without hearing from all members. Only these two cases are recorded as an unclean election,
 //!   which permits followers to truncate committed records.
+//! - A member whose directory is missing has not reported, unless the election may be unclean: see
+//!   [`missing_disks`](super::missing_disks).
 //! - The topic's setting does not let a copy that a move has left unfinished lead before all members
 //!   and all running replicas have reported (invariant R16). It may have hardly any records.
 //! - After a recovery of the metadata quorum, all surviving replicas are members, and only an
@@ -23,6 +25,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_metadata::feature::Feature;
+use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
 use ottla_metadata::ranking::{self, Candidate};
 use ottla_metadata::record::Record;
 use ottla_metadata::{
@@ -31,6 +34,9 @@ use ottla_metadata::{
 use ottla_storage::ids::LeaderEpoch;
 
 use crate::command::{ElectReplica, ElectReplicaError, LogReport, RecoverPartitions};
+use crate::decide::missing_disks::{
+    is_directory_awaited, only_replica_without_home, replicas_without_disks,
+};
 use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::{Decision, Settings};
 use crate::sessions::last_leaders::eligible_last_leader;
@@ -38,10 +44,10 @@ use crate::{Command, PartitionKey, Sessions};
 
 /// An unclean recovery that could already elect a leader still waits this long for offline brokers
 /// to describe their logs. After a power failure, these brokers are probably just starting.
-pub(crate) const OFFLINE_BROKER_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+pub const OFFLINE_BROKER_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an unclean recovery postpones an election that is already possible, because an active
 /// broker has not yet described its log. Such a broker is probably still recovering the log.
-pub(crate) const ACTIVE_BROKER_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+pub const ACTIVE_BROKER_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings that determine which replicas must describe their logs before an unclean recovery
 /// elects a leader.
@@ -99,6 +105,27 @@ pub(crate) fn available_replicas<'a>(
     })
 }
 
+/// The replicas that are asked to describe their logs.
+pub(crate) fn replicas_to_ask<'a>(
+    image: &'a MetadataImage,
+    partition: &'a PartitionImage,
+    policy: UncleanRecoveryPolicy,
+) -> impl Iterator<Item = BrokerId> + 'a {
+    let is_active = |id: &BrokerId| image.brokers().find(*id).is_some_and(|it| it.is_active());
+    let lost = only_replica_without_home(partition).filter(is_active);
+    candidates(image, partition, policy).chain(lost.filter(|_| policy.is_unclean_allowed))
+}
+
+/// The replicas among which the leader is chosen.
+fn candidates<'a>(
+    image: &'a MetadataImage,
+    partition: &'a PartitionImage,
+    policy: UncleanRecoveryPolicy,
+) -> impl Iterator<Item = BrokerId> + 'a {
+    let empty = replicas_without_disks(image, partition).filter(move |_| policy.is_unclean_allowed);
+    available_replicas(image, partition).chain(empty)
+}
+
 /// The members of the last known ELR that are not in the ELR, typically because they restarted
 /// uncleanly.
 pub(super) fn uncleanly_restarted_replicas(
@@ -142,20 +169,22 @@ pub(super) fn is_unfinished_copy(
     adding.contains(&id) && !elr.contains(&id) && !last_known_elr.contains(&id)
 }
 
-/// The logs to compare in an unclean recovery: one for each available replica that has a current
-/// report in `reports`.
+/// The logs to compare in an unclean recovery: one for each candidate that has a current report in
+/// `reports`.
 fn candidate_logs<'a>(
     image: &MetadataImage,
     partition: &PartitionImage,
+    policy: UncleanRecoveryPolicy,
     reports: &'a [LogReport],
 ) -> Vec<(BrokerId, Candidate<'a>)> {
-    let reports = available_replicas(image, partition)
+    let reports = candidates(image, partition, policy)
         .filter_map(|id| log_report_if_current(image, partition, reports, id));
     let logs = reports.map(|it| {
         let mut log = Candidate::new(it.last_epoch, &it.epochs, it.high_watermark, it.log_end);
         log.is_intact = it.is_intact && !partition.is_damaged(it.broker);
         log.is_in_doubt = it.is_in_doubt;
-        log.is_member = last_known_complete_replicas(partition).any(|id| id == it.broker);
+        log.is_member =
+            partition.is_member(it.broker) && !is_directory_awaited(image, partition, it.broker);
         log.is_wanted = LeaderEligibility::new(image).should_get_leaderships(it.broker);
         (it.broker, log)
     });
@@ -167,7 +196,7 @@ fn candidate_logs<'a>(
 /// - The topic syncs records to disk before it acknowledges them, and did so for all records of
 ///   this log.
 /// - The log is intact, and has lost no synced records.
-/// - Its replica was in the ISR or the ELR until an unclean restart.
+/// - Its replica was in the ISR or the ELR until an unclean restart, and still has its directory.
 fn some_log_has_all_acked_records(
     image: &MetadataImage,
     partition: &PartitionImage,
@@ -176,7 +205,8 @@ fn some_log_has_all_acked_records(
 ) -> bool {
     policy.is_flushed
         && logs.iter().any(|(broker, log)| {
-            log.is_sound(partition.leader_epoch)
+            log.is_member
+                && log.is_sound(partition.leader_epoch)
                 && policy
                     .inheriting_topic
                     .is_none_or(|topic| image.has_synced(topic, *broker))
@@ -200,7 +230,7 @@ pub(crate) fn replica_to_elect(
     {
         return None;
     }
-    let logs = candidate_logs(image, partition, reports);
+    let logs = candidate_logs(image, partition, policy, reports);
     let has_answered = |id: BrokerId| logs.iter().any(|(broker, _)| *broker == id);
 
     let all_active_answered = available_replicas(image, partition).all(has_answered);
@@ -216,7 +246,12 @@ pub(crate) fn replica_to_elect(
     let is_complete = logs.len() == partition.replicas.len()
         || (has_credible_member && all_members_answered && all_active_answered && is_grace_over);
     let has_synced_member = some_log_has_all_acked_records(image, partition, policy, &logs);
+    // An empty log on a new disk must not win merely because its broker has started first.
+    let awaits_other_logs = !policy.is_chosen
+        && waited < ACTIVE_BROKER_REPORT_TIMEOUT
+        && replicas_without_disks(image, partition).next().is_some();
     let may_be_unclean = policy.is_unclean_allowed
+        && !awaits_other_logs
         && (is_grace_over || uncleanly_restarted_replicas(partition).all(has_answered));
     let can_do_without = may_be_unclean || (has_synced_member && is_grace_over);
     if !(is_complete || (can_do_without && is_patience_over)) {
@@ -282,9 +317,11 @@ pub(crate) fn partitions_with_lossless_election(
             partition,
             command.is_chosen,
         );
-        let logs = candidate_logs(image, partition, &one.reports);
-        let has_all_members = last_known_complete_replicas(partition)
-            .all(|id| logs.iter().any(|(broker, _)| *broker == id));
+        let logs = candidate_logs(image, partition, policy, &one.reports);
+        let has_all_members = last_known_complete_replicas(partition).all(|id| {
+            logs.iter()
+                .any(|(broker, log)| *broker == id && log.is_member)
+        });
         let has_sound_member = logs
             .iter()
             .any(|(_, log)| log.is_member && log.is_sound(partition.leader_epoch));
@@ -313,12 +350,6 @@ pub(super) fn recover_partitions(
         else {
             continue;
         };
-        let last_leader =
-            eligible_last_leader(&partition.isr, &partition.elr, &partition.last_known_elr);
-        let is_awaited = |id| sessions.awaits_last_leader(image, (logs.topic, logs.partition), id);
-        if !command.is_chosen && last_leader.is_some_and(is_awaited) {
-            continue;
-        }
         let policy = UncleanRecoveryPolicy::for_partition(
             settings,
             image,
@@ -326,10 +357,14 @@ pub(super) fn recover_partitions(
             partition,
             command.is_chosen,
         );
+        let last_leader =
+            eligible_last_leader(&partition.isr, &partition.elr, &partition.last_known_elr);
         let is_too_early = |id: BrokerId| {
-            !command.is_chosen
-                && is_unfinished_in(partition, id)
-                && has_starting_replica(image, partition, sessions)
+            let key = (logs.topic, logs.partition);
+            let is_awaited = |last| sessions.awaits_last_leader(image, key, last, &[id]);
+            let awaits_starting =
+                is_unfinished_in(partition, id) && has_starting_replica(image, partition, sessions);
+            !command.is_chosen && (last_leader.is_some_and(is_awaited) || awaits_starting)
         };
         let best = replica_to_elect(image, partition, policy, &logs.reports, logs.waited);
         if let Some(leader) = best.filter(|id| !is_too_early(*id)) {
@@ -380,7 +415,11 @@ fn records_to_elect_replica(
     if command.leader_epoch.is_some_and(|seen| seen != current) {
         return Err(ElectReplicaError::OtherEpoch { current });
     }
-    if !available_replicas(image, partition).any(|id| id == leader) {
+    let empty = replicas_without_disks(image, partition);
+    if !available_replicas(image, partition)
+        .chain(empty)
+        .any(|id| id == leader)
+    {
         return Err(ElectReplicaError::NotAvailable(leader));
     }
     forced_election_records(settings, image, topic, index, partition, leader, true)
@@ -401,6 +440,9 @@ fn forced_election_records(
 ) -> Option<(Vec<Record>, LeaderEpoch)> {
     let mut update = PartitionUpdate::with_topic_settings(settings, image, topic, partition);
     update.force_leader(leader);
+    if is_directory_awaited(image, partition, leader) {
+        update.set_directory(leader, DIRECTORY_UNASSIGNED);
+    }
     let mut records = update.build_records(topic.id(), index)?;
     records.is_unclean = is_chosen;
     let epoch = LeaderEpoch::from_wire(records.change.leader_epoch)?;

@@ -31,6 +31,7 @@ mod http_produce;
 mod isr;
 mod kept;
 mod last_leaders;
+mod missing_disks;
 mod reassignments;
 mod recovery;
 mod security;

@@ -46,7 +46,7 @@ pub struct DecidedGroup {
     pub decisions: Vec<Decided>,
     /// The effects of each command, in order, for logging and metrics.
     pub(super) effects: Vec<CommandEffects>,
-    /// The last leaders that leave their ISRs at their own request.
+    /// The last leaders that leave their ISRs, and for which their partitions wait.
     pub(crate) absences: Vec<Absence>,
 }
 
@@ -155,8 +155,13 @@ impl<'a> Group<'a> {
             CommandEffects::from_records(&self.pending_image, &next, &decision.records, &lossless);
         effects.detect_restart_from_older_data(&self.pending_image, &next, command);
         self.effects.push(effects);
-        self.absences =
-            Absence::requested_by(command, &decision.records, &self.pending_image, &next);
+        self.absences = Absence::begun_by(
+            command,
+            self.sessions,
+            &decision.records,
+            &self.pending_image,
+            &next,
+        );
         self.pending_image = next;
         self.size += size;
         self.records.extend(decision.records);

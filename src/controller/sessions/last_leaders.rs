@@ -1,30 +1,32 @@
-//! Tracks the partitions that wait for their last leader (invariant N4, decision 0014). Pure: it
+//! Tracks the partitions that wait for their last leader (invariant N4, decision 0065). Pure: it
 //! uses no I/O and no clock.
 //!
 //! A leader that is alone in its ISR acknowledges records with `acks=1` that no other replica has.
-//! If it leaves the ISR at its own request, for example because its disk hangs, it still has these
-//! records and will probably return. No other replica is elected until one of these happens:
+//! If it leaves the ISR because it stops or its disk hangs, it still has these records and will
+//! probably return. Another replica is elected only when both of these hold:
 //!
-//! - The last leader is elected again, or an operator elects another replica.
-//! - Its session expires.
-//! - Its directory fails.
-//! - `log.dir.failure.timeout.ms` has passed.
+//! - The last leader's session has expired, or it has been absent for `log.dir.failure.timeout.ms`.
+//! - A successor has been running for a session. After a stop of all nodes, that gives the last
+//!   leader a session to return, however long the cluster was down.
+//!
+//! The wait also ends when the last leader's directory fails, or an operator elects a replica. A
+//! broker that dies under the eyes of the controller is not waited for.
 //!
 //! The metadata do not say why a leader has left. So a new controller waits for every last leader
 //! that is still in the ELR.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use ottla_metadata::ids::Location;
 use ottla_metadata::record::Record;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicId};
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use ottla_storage::time::MonoMillis;
 
-use crate::{Command, PartitionKey};
+use crate::{Command, PartitionKey, Sessions};
 
 /// A last leader that has left its partition without a leader, and is still eligible to lead.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Hash)]
 pub(crate) struct Absence {
     key: PartitionKey,
     leader: BrokerId,
@@ -45,8 +47,8 @@ pub(crate) fn eligible_last_leader(
 }
 
 impl Absence {
-    /// `known` is the partition from which to take the directory, because the report of a hang
-    /// replaces it in `partition`.
+    /// `known` is the partition from which to take the directory. Below feature level 29, the
+    /// report of a hang erases it in `partition`.
     fn of(
         image: &MetadataImage,
         key: PartitionKey,
@@ -55,11 +57,9 @@ impl Absence {
     ) -> Option<Self> {
         let leader =
             eligible_last_leader(&partition.isr, &partition.elr, &partition.last_known_elr)?;
-        let directory = known.directory_of(leader)?;
-        let directories = if Location::of(directory) == Location::Directory {
-            vec![directory]
-        } else {
-            image.brokers().find(leader)?.directories.clone()
+        let directories = match known.home_of(leader) {
+            Some(home) => vec![home],
+            None => image.brokers().find(leader)?.directories.clone(),
         };
         (partition.replicas.len() > 1).then_some(Self {
             key,
@@ -80,17 +80,22 @@ impl Absence {
         found
     }
 
-    /// Finds the last leaders that `command` has taken out of their ISRs at their own request. Its
-    /// `records` have changed the image `before` into `after`.
-    pub(crate) fn requested_by(
+    /// Finds the waits that begin because `command` has emptied an ISR. Its `records` have changed
+    /// the image `before` into `after`.
+    pub(crate) fn begun_by(
         command: &Command,
+        sessions: &Sessions,
         records: &[Record],
         before: &MetadataImage,
         after: &MetadataImage,
     ) -> Vec<Self> {
-        let requester = match command {
-            Command::Heartbeat(heartbeat) if heartbeat.asks_to_step_aside() => heartbeat.broker,
+        let leaving = match command {
+            Command::Heartbeat(beat) if beat.asks_to_step_aside() || beat.wants_shut_down => {
+                beat.broker
+            }
             Command::AssignReplicas(report) => report.broker,
+            Command::RegisterBroker(registration) => registration.broker,
+            Command::ChangeBroker(change) if sessions.is_unheard(change.broker) => change.broker,
             _ => return Vec::new(),
         };
         let found = records.iter().filter_map(|record| {
@@ -99,10 +104,10 @@ impl Absence {
             };
             let topic = TopicId::from_wire(change.topic)?;
             let key = (topic, PartitionIndex::from_wire(change.partition)?);
-            let old = find_partition(before, key).filter(|old| old.isr.contains(&requester))?;
+            let old = find_partition(before, key).filter(|old| old.isr.contains(&leaving))?;
             Self::of(after, key, find_partition(after, key)?, old)
         });
-        found.filter(|it| it.leader == requester).collect()
+        found.collect()
     }
 }
 
@@ -110,42 +115,46 @@ fn find_partition(image: &MetadataImage, key: PartitionKey) -> Option<&Partition
     Some(image.topics().by_id(key.0)?.partition(key.1)?)
 }
 
-/// The absences that elections wait for, each with the end of its wait.
-#[derive(Clone, Debug, Default)]
+/// The absences that elections wait for, each with the time at which it began.
+#[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Waits(BTreeMap<PartitionKey, (Absence, MonoMillis)>);
 
 impl Waits {
     pub(super) const NONE: Self = Self(BTreeMap::new());
 
-    pub(super) fn begin(&mut self, absences: Vec<Absence>, until: MonoMillis) {
+    pub(super) fn begin(&mut self, now: MonoMillis, absences: Vec<Absence>) {
         for absence in absences {
-            self.0.insert(absence.key, (absence, until));
+            self.0.insert(absence.key, (absence, now));
         }
     }
 
-    /// Forgets the waits whose time is up, and those of partitions that have had a leader since.
-    pub(super) fn forget_ended(&mut self, now: MonoMillis, image: &MetadataImage) {
-        self.0.retain(|key, (absence, until)| {
-            let is_open = |partition: &PartitionImage| {
-                partition.leader.is_none() || partition.leader_epoch < absence.leader_epoch
-            };
-            now < *until && find_partition(image, *key).is_some_and(is_open)
+    /// Forgets the waits of partitions that have had a leader since. An absence that `image` does
+    /// not show yet is kept for `timeout`, because its records may still be committed.
+    pub(super) fn forget_ended(
+        &mut self,
+        now: MonoMillis,
+        timeout: Duration,
+        image: &MetadataImage,
+    ) {
+        self.0.retain(|key, (absence, since)| {
+            find_partition(image, *key).is_some_and(|partition| {
+                let is_pending = partition.leader_epoch < absence.leader_epoch;
+                partition.leader.is_none() || (is_pending && now.since(*since) < timeout)
+            })
         });
     }
 
-    /// Whether the partition waits for `leader`, provided that its session is valid.
-    pub(super) fn holds(
+    /// When the partition began to wait for `leader`. `None` if it does not wait for that broker,
+    /// or the log's directory has failed.
+    pub(super) fn since(
         &self,
-        now: MonoMillis,
         image: &MetadataImage,
         key: PartitionKey,
         leader: BrokerId,
-    ) -> bool {
-        let Some(((absence, until), broker)) = self.0.get(&key).zip(image.brokers().find(leader))
-        else {
-            return false;
-        };
-        let mut directories = absence.directories.iter();
-        absence.leader == leader && now < *until && directories.all(|it| broker.is_online(*it))
+    ) -> Option<MonoMillis> {
+        let (absence, since) = self.0.get(&key)?;
+        let broker = image.brokers().find(leader)?;
+        let has_log = absence.directories.iter().all(|it| broker.is_online(*it));
+        (absence.leader == leader && has_log).then_some(*since)
     }
 }

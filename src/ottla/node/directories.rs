@@ -29,6 +29,7 @@ use super::unmounted::refuse_unmounted_dirs;
 use super::{Disks, StartError};
 use crate::clock;
 use crate::config::NodeConfig;
+use crate::controller::command::RegisterBroker;
 use crate::metadata::BrokerEpoch;
 use crate::replica::replicas::ReplicaMap;
 
@@ -202,18 +203,7 @@ impl Directories {
     /// Returns the broker epoch of the last shutdown, if all directories have a clean-shutdown
     /// marker with that epoch. The markers show that the logs were flushed at that shutdown.
     pub(super) fn clean_shutdown_epoch(&self) -> Option<BrokerEpoch> {
-        let epochs: Option<Vec<i64>> = self
-            .dirs
-            .iter()
-            .map(|dir| dir.clean_broker_epoch())
-            .collect();
-        let epochs = epochs?;
-        let first = *epochs.first()?;
-        epochs
-            .iter()
-            .all(|epoch| *epoch == first)
-            .then(|| BrokerEpoch::from_wire(first))
-            .flatten()
+        RegisterBroker::epoch_proved_by(self.dirs.iter().map(|dir| dir.clean_broker_epoch()))
     }
 
     /// Closes the directories after a failed startup, preserving their clean-shutdown markers, and

@@ -15,7 +15,7 @@ use ottla_quorum::{
     QuorumConfig, QuorumHandle, QuorumMember, carriers_with_roster, start_with_join_support,
 };
 use ottla_raft::members::Leaving;
-use ottla_raft::{LogIndex, NodeId, Raft};
+use ottla_raft::{Leadership, LogIndex, NodeId, Raft};
 use ottla_runtime::task;
 use ottla_storage::log_dir::LogDir;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -268,6 +268,10 @@ impl QuorumThread {
     /// membership.
     pub(super) fn watch_admission_status(&self) -> watch::Receiver<AdmissionStatus> {
         self.handles.admission.clone()
+    }
+
+    pub(super) fn watch_leadership(&self) -> watch::Receiver<Leadership> {
+        self.handles.relay_client.raft.leadership()
     }
 
     /// Returns the transport through which a controller-only node calls brokers.

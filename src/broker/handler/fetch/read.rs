@@ -9,8 +9,10 @@ mod tiered;
 
 use ottla_metadata::{BrokerId, ImageVersion};
 use ottla_replica::Replica;
+use ottla_replica::core::follower::has_diverged;
 use ottla_replica::request::FollowerFetch;
 use ottla_replica::view::{Followed, Led, View};
+use ottla_storage::epoch_cache::EpochEnd;
 use ottla_storage::index::AbortedTransaction;
 use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadError, ReadLimits};
 use ottla_telemetry::clock;
@@ -566,7 +568,7 @@ fn find_divergence(
     } else {
         found.epoch
     };
-    let is_diverging = epoch < last || end < offset;
+    let is_diverging = has_diverged(last, offset, EpochEnd { epoch, end });
     Ok(is_diverging.then(|| EpochEndOffset {
         epoch: epoch.get(),
         end_offset: end.get(),

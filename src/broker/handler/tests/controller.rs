@@ -315,6 +315,7 @@ fn start_registration_and_heartbeats(
         world.broker.clone(),
         channel,
         registration,
+        tokio::sync::watch::channel(ottla_raft::Leadership::default()).1,
         on_end,
     )
 }

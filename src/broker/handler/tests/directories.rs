@@ -253,6 +253,7 @@ fn a_node_exits_if_its_quorum_directory_hangs_permanently() {
                 broker,
                 world.broker.admin.channel().clone(),
                 registration,
+                tokio::sync::watch::channel(ottla_raft::Leadership::default()).1,
                 on_end,
             );
             world.broker.replicas.directories()[at].give_up(Duration::from_secs(30));

@@ -216,7 +216,10 @@ fn an_unclean_recovery_waits_for_the_last_leader_too() {
     timed.world.change_broker(1, BrokerState::Fenced);
     timed.submit([timed.command_of(Request::Fence)]);
     for (time, expected) in [(Duration::ZERO, None), (SESSION_TIMEOUT, Some(3))] {
-        timed.now = timed.now.saturating_add(time);
+        for _ in 0..4 {
+            timed.now = timed.now.saturating_add(time / 4);
+            timed.beat(3);
+        }
         let (topic, partition) = timed.world.partition_key();
         timed.submit([Command::RecoverPartitions(RecoverPartitions {
             partitions: vec![PartitionLogs {
@@ -231,52 +234,169 @@ fn an_unclean_recovery_waits_for_the_last_leader_too() {
     }
 }
 
-#[test]
-fn a_crash_or_a_stop_starts_no_wait_but_a_new_controller_does() {
-    let crash = |timed: &Timed| {
-        Command::ChangeBroker(ChangeBroker {
-            broker: broker(2),
-            epoch: timed.world.broker_epoch(2),
-            to: BrokerState::Fenced,
-        })
-    };
-    let stop = |timed: &Timed| {
-        Command::Heartbeat(Heartbeat {
+impl Timed {
+    fn stop(&mut self, id: i32) {
+        self.submit([Command::Heartbeat(Heartbeat {
             wants_fence: true,
             wants_shut_down: true,
-            ..timed.heartbeat(2)
-        })
-    };
-    for leave in [crash, stop] {
-        // An earlier hang, from which the leader has returned, changes nothing.
-        let mut timed = Timed::after_request(Request::Fence);
-        timed.submit([Command::Heartbeat(timed.heartbeat(2))]);
-        timed.submit([leave(&timed)]);
-        assert_eq!(timed.leader(), Some(1));
+            ..self.heartbeat(id)
+        })]);
+    }
 
-        for (changes_controller, expected) in [(false, Some(1)), (true, None)] {
-            let mut timed = Timed::after_request(Request::Fence);
-            timed.submit([Command::Heartbeat(timed.heartbeat(2))]);
-            timed.world.change_broker(1, BrokerState::Fenced);
-            timed.submit([leave(&timed)]);
-            if changes_controller {
-                timed.change_controller();
+    fn find_dead(&mut self, id: i32) {
+        let epoch = self.world.broker_epoch(id);
+        self.world
+            .sessions
+            .fenced_by_probe(self.now, broker(id), epoch);
+        self.submit([Command::ChangeBroker(ChangeBroker {
+            broker: broker(id),
+            epoch,
+            to: BrokerState::Fenced,
+        })]);
+    }
+
+    fn register_after_clean_stop(&mut self, id: i32) {
+        let old = self.world.image.brokers().find(broker(id)).unwrap();
+        self.submit([Command::RegisterBroker(RegisterBroker {
+            incarnation: Incarnation(Uuid::from_u128(self.world.image.version().0.into())),
+            previous_epoch: Some(old.epoch),
+            directories: old.directories.clone(),
+            ..registration(u8::try_from(id).unwrap())
+        })]);
+    }
+
+    fn beat(&mut self, id: i32) {
+        self.submit([Command::Heartbeat(self.heartbeat(id))]);
+    }
+
+    /// Broker 2 leads, all brokers are in sync, and a new controller has heard from none of them.
+    fn with_full_isr() -> Self {
+        let world = TestCluster::with_brokers(settings(), 3).with_topic_on_brokers(&[2, 1, 3]);
+        let now = MonoMillis::from_millis(1_000);
+        let mut timed = Self { world, now };
+        timed.change_controller();
+        timed
+    }
+}
+
+#[test]
+fn a_crash_that_the_controller_sees_starts_no_wait() {
+    // An earlier hang, from which the leader has returned, changes nothing.
+    let mut timed = Timed::after_request(Request::Fence);
+    timed.beat(2);
+    timed.find_dead(2);
+    assert_eq!(timed.leader(), Some(1));
+}
+
+/// Regression: after a stop of all nodes in turn, a member of the ELR was unfenced before the last
+/// leader, which then truncated the records that it had acknowledged with `acks=1`.
+#[test]
+fn a_last_leader_that_may_have_stopped_cleanly_is_awaited_for_a_session() {
+    for leave in [
+        Timed::stop,
+        Timed::find_dead,
+        Timed::register_after_clean_stop,
+    ] {
+        for returns in [true, false] {
+            let mut timed = Timed::with_sole_leader(FEATURE_MAX, &[]);
+            leave(&mut timed, 2);
+            timed.pass(SESSION_TIMEOUT.saturating_sub(MOMENT), None);
+            assert_eq!(timed.leader(), None);
+            if returns {
+                timed.register_after_clean_stop(2);
+                timed.pass(MOMENT, None);
+                timed.beat(2);
             }
-            timed.others_beat();
-            assert_eq!(timed.leader(), expected);
-            timed.pass(SESSION_TIMEOUT, None);
-            assert_eq!(timed.leader(), Some(1));
+            timed.pass(MOMENT, None);
+            assert_eq!(timed.leader(), Some(if returns { 2 } else { 1 }));
         }
+    }
+}
+
+#[test]
+fn after_a_long_stop_the_wait_lasts_a_session_from_the_return_of_a_successor() {
+    for changes_controller in [false, true] {
+        let mut timed = Timed::with_sole_leader(FEATURE_MAX, &[]);
+        timed.stop(1);
+        timed.stop(2);
+        if changes_controller {
+            timed.change_controller();
+        }
+        timed.now = timed.now.saturating_add(SESSION_TIMEOUT * 100);
+        timed.register_after_clean_stop(1);
+        timed.pass(SESSION_TIMEOUT.saturating_sub(MOMENT), None);
+        assert_eq!(timed.leader(), None);
+        timed.pass(MOMENT, None);
+        assert_eq!(timed.leader(), Some(1));
+    }
+}
+
+/// All three have stopped while there was no controller, so their order is unknown.
+#[test]
+fn followers_that_are_gone_too_do_not_become_the_last_leader() {
+    for leave in [Timed::find_dead, Timed::register_after_clean_stop] {
+        let mut timed = Timed::with_full_isr();
+        for id in [2, 1, 3] {
+            leave(&mut timed, id);
+            assert_eq!(timed.leader(), None);
+        }
+        for id in [3, 1, 2] {
+            timed.register_after_clean_stop(id);
+            timed.beat(id);
+        }
+        assert_eq!(timed.leader(), Some(2));
+    }
+}
+
+#[test]
+fn a_leader_that_hands_over_keeps_leading_although_a_new_controller_has_not_heard_from_it() {
+    let mut timed = Timed::with_full_isr();
+    timed.submit([Command::Heartbeat(Heartbeat {
+        wants_shut_down: true,
+        ..timed.heartbeat(2)
+    })]);
+    timed.change_controller();
+    timed.register_after_clean_stop(1);
+    assert_eq!(timed.leader(), Some(2));
+}
+
+#[test]
+fn an_operators_election_from_the_isr_ends_the_old_leaders_place_in_the_elr() {
+    let mut timed = Timed::with_full_isr();
+    timed.find_dead(2);
+    assert_eq!(timed.world.partition("t", 0).elr, [broker(2)]);
+    timed.submit([Command::ElectReplica(ElectReplica {
+        topic: "t".to_owned(),
+        partition: 0,
+        replica: 3,
+        leader_epoch: None,
+    })]);
+    assert_eq!(timed.leader(), Some(3));
+    assert!(timed.world.partition("t", 0).elr.is_empty());
+}
+
+#[test]
+fn a_new_controller_elects_an_in_sync_follower_as_soon_as_it_has_heard_from_one() {
+    for is_heard_first in [true, false] {
+        let mut timed = Timed::with_full_isr();
+        if is_heard_first {
+            timed.beat(3);
+        }
+        timed.find_dead(2);
+        if !is_heard_first {
+            timed.beat(3);
+        }
+        let partition = timed.world.partition("t", 0);
+        assert_eq!(timed.leader(), Some(1));
+        assert_eq!(partition.isr, broker_ids(&[1, 3]));
+        assert!(partition.elr.is_empty() && partition.last_known_elr.is_empty());
     }
 }
 
 #[test]
 fn a_leader_with_an_in_sync_follower_is_replaced_at_once() {
     for request in REQUESTS {
-        let world = TestCluster::with_brokers(settings(), 3).with_topic_on_brokers(&[2, 1, 3]);
-        let now = MonoMillis::ZERO;
-        let mut timed = Timed { world, now };
-        timed.change_controller();
+        let mut timed = Timed::with_full_isr();
         timed.submit([timed.command_of(request)]);
         assert_eq!(timed.leader(), Some(1), "{request:?}");
     }

@@ -25,7 +25,7 @@ const MUCH_LATER: Duration = Duration::from_hours(1);
 
 /// A replica's report on its log: the broker id, the last leader epoch, the log end offset, and
 /// whether the log is undamaged.
-type LogSummary = (i32, i32, i64, bool);
+pub(super) type LogSummary = (i32, i32, i64, bool);
 
 /// A cluster with the topic "t" on brokers 1 to 3. The topic has `min.insync.replicas=2` and the
 /// configs in `more`.
@@ -123,7 +123,11 @@ impl TestCluster {
         self.partition("t", 0).leader.map(BrokerId::get)
     }
 
-    fn run_unclean_recovery(&mut self, logs: &[LogSummary], waited: Duration) -> Option<i32> {
+    pub(super) fn run_unclean_recovery(
+        &mut self,
+        logs: &[LogSummary],
+        waited: Duration,
+    ) -> Option<i32> {
         self.elect_leader_from_log_reports(Inquiry::default(), logs, waited)
     }
 
@@ -457,7 +461,7 @@ fn no_leader_is_elected_if_only_a_repaired_replica_reports_its_log() {
 }
 
 #[test]
-fn recovery_waits_for_all_replicas_if_the_last_isr_member_lost_its_disk() {
+fn recovery_waits_for_the_disk_of_a_replica_that_was_enough_for_the_minimum_isr() {
     let mut world = TestCluster::with_brokers(settings(), 3)
         .with_configured_topic(&[1, 2, 3], &[("min.insync.replicas", "1"), FLUSH_ON_ACK]);
     world.change_broker(2, BrokerState::Fenced);
@@ -468,11 +472,11 @@ fn recovery_waits_for_all_replicas_if_the_last_isr_member_lost_its_disk() {
         directories: vec![new],
         ..registration(1)
     });
-    world.report_directory(1, new, "t").unwrap();
-    let logs = [(1, -1, 0, true), (3, 0, 8, true), (2, 0, 9, true)];
-    assert_eq!(world.run_unclean_recovery(&logs[..2], MUCH_LATER), None);
+    let answer = world.report_directory(1, new, "t");
+    assert_eq!(answer, Err(AssignReplicaError::DirectoryAwaited));
     world.change_broker(2, BrokerState::Unfenced);
-    assert_eq!(world.run_unclean_recovery(&logs, IMMEDIATELY), Some(2));
+    let logs = [(1, -1, 0, true), (3, 0, 8, true), (2, 0, 9, true)];
+    assert_eq!(world.run_unclean_recovery(&logs, MUCH_LATER), None);
 }
 
 #[test]
@@ -796,7 +800,8 @@ fn an_unfinished_copy_does_not_stand_in_for_a_replaced_disk() {
         directories: vec![new_disk],
         ..registration(1)
     });
-    world.report_directory(1, new_disk, "t").unwrap();
+    let answer = world.report_directory(1, new_disk, "t");
+    assert_eq!(answer, Err(AssignReplicaError::DirectoryAwaited));
     let logs = [(1, -1, 0, true), (2, 0, 10, true)];
     assert_eq!(world.run_unclean_recovery(&logs, MUCH_LATER), None);
 }
