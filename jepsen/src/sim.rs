@@ -12,6 +12,7 @@
 //! - `policy` makes the main topic of some histories a mirrored or a tiered one.
 //! - `disks` adds damage to the files, and plays the scrubber and the repair task.
 //! - `healing` adds racks, and nodes that die for good.
+//! - `exhaustive` draws no histories, but tries all short ones of a single partition.
 //! - Full disks are not simulated. `groups`, `queues`, `transactions` and the object store
 //!   (`tiering`) have their own simulators.
 //! - A failing plan is shrunk to the shortest list of events that was found to fail.
@@ -25,6 +26,7 @@ mod count;
 mod damage;
 mod decide;
 pub mod disks;
+pub mod exhaustive;
 mod faulty;
 mod fetch;
 mod following;
@@ -79,7 +81,7 @@ mod tests {
     /// has reported the hole.
     #[test]
     fn a_follower_that_copies_records_again_joins_the_isr_only_with_them() {
-        for seed in [153, 342] {
+        for seed in [53, 153] {
             let outcome = <Plan as Simulated>::draw(seed, 300).play(false);
             assert_eq!(outcome.violation, None);
             assert!(outcome.counts.of("deleted records copied again") > 0);
@@ -105,13 +107,13 @@ mod tests {
         );
     }
 
-    /// The seeds are chosen, because only about one history in 200 sets a leader's log aside, as
-    /// the last two do. If a change of the simulator loses an event,
+    /// The seeds are chosen, because only one history in several hundred sets a leader's log aside,
+    /// as the last one does. If a change of the simulator loses an event,
     /// `ottla-fault sim --seed N --seeds 1` prints the events of other seeds.
     #[test]
     fn x1_x2_t1_t4_mirrored_and_tiered_histories_hold() {
         let mirrored = [117, 27, 58, 218, 244];
-        let tiered = [6, 19, 75, 314, 327, 296, 360];
+        let tiered = [6, 19, 75, 314, 327, 296, 670];
         let mut counts = Counts::of_kinds(POLICY_KINDS);
         for seed in mirrored.into_iter().chain(tiered) {
             let outcome = <Plan as Simulated>::draw(seed, 300).play(false);

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -85,6 +86,15 @@ enum Command {
     Queues(SimArguments),
     /// Run histories of simulated transactions and judge each. Exit code 0: all valid, 1: not.
     Transactions(SimArguments),
+    /// Check every short history of one partition. Exit code 0: all valid, 1: not.
+    Exhaustive {
+        /// The most writes, faults and ends of timers in a history of three replicas
+        #[arg(long, default_value_t = 3)]
+        cost: usize,
+        /// Check only partitions with this many replicas
+        #[arg(long)]
+        replicas: Option<usize>,
+    },
     /// Drive many consumer groups as the orders on stdin say: find, join, hold SECONDS, lose NODE,
     /// back, check.
     GroupsLoad(GroupsLoadArguments),
@@ -246,12 +256,11 @@ impl GroupsLoadArguments {
 
 impl SimArguments {
     fn options(&self) -> sim::Options {
-        let all = || std::thread::available_parallelism().map_or(1, usize::from);
         sim::Options {
             seed: self.seed,
             seeds: self.seeds,
             events: self.events,
-            threads: self.threads.unwrap_or_else(all),
+            threads: self.threads.unwrap_or_else(processor_count),
             twice: self.twice,
             until_broken: self.until_broken,
         }
@@ -372,6 +381,30 @@ fn simulate(
     tell(&report, report.is_valid())
 }
 
+fn search_all_histories(cost: usize, replicas: Option<usize>) -> anyhow::Result<ExitCode> {
+    let mut bounds = sim::exhaustive::Bound::all(cost);
+    bounds.retain(|bound| replicas.is_none_or(|count| bound.shape.replicas == count));
+    let state_count = AtomicUsize::new(0);
+    let broken_count = AtomicUsize::new(0);
+    sim::exhaustive::run(&bounds, processor_count(), |finding| {
+        state_count.fetch_add(finding.state_count, Ordering::Relaxed);
+        broken_count.fetch_add(finding.failure.is_some().into(), Ordering::Relaxed);
+        // If stdout has failed, the summary reports that.
+        let _ = print(&finding);
+    });
+    let broken_count = broken_count.into_inner();
+    let summary = format!(
+        "{} states, and {broken_count} of {} searches found a fault\n",
+        state_count.into_inner(),
+        bounds.len()
+    );
+    tell(&summary, broken_count == 0)
+}
+
+fn processor_count() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
 fn write_stories(report: &sim::Report, out: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(out).with_context(|| format!("create {}", out.display()))?;
     for (seed, story) in report.stories() {
@@ -462,6 +495,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Groups(arguments) => simulate(&arguments, sim::groups::run),
         Command::Queues(arguments) => simulate(&arguments, sim::queues::run),
         Command::Transactions(arguments) => simulate(&arguments, sim::transactions::run),
+        Command::Exhaustive { cost, replicas } => search_all_histories(cost, replicas),
         Command::GroupsLoad(arguments) => {
             load::run(arguments.options())?;
             Ok(ExitCode::SUCCESS)

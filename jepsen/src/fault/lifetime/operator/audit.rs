@@ -68,6 +68,10 @@ impl Operator<'_> {
         for (topic, partition) in self.partitions() {
             let log = self.round_trip(topic, partition).map_err(as_finding)?;
             let mut ledger = self.ledger.lock();
+            // This setting gives up the lost disk of an only replica without a command.
+            if self.plan.allows_unclean_elections() && self.faults.destroyed.is_some() {
+                ledger.name_lost(topic, partition, &(0..i64::MAX));
+            }
             ledger.judge_log(&log)?;
             ledger.confirm(&log);
             if self.plan.has(Feature::Groups) {

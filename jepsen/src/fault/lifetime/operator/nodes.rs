@@ -156,6 +156,7 @@ impl Operator<'_> {
         self.start_load();
         self.cluster.kill(victim)?;
         self.cluster.wipe(victim)?;
+        self.faults.destroyed = Some(victim);
         self.ledger().endangered.insert(SCRATCH);
         retry(PATIENCE, || {
             let described = self.ottla(self.active, "topic describe")?.ok()?;
