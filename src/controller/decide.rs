@@ -50,7 +50,7 @@ use ottla_config::{
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::CLUSTER_ID;
 use ottla_metadata::record::{Record, Resource};
-use ottla_metadata::{ImageVersion, MetadataImage, PartitionImage, TopicImage};
+use ottla_metadata::{BrokerId, ImageVersion, MetadataImage, PartitionImage, TopicImage};
 use ottla_storage::LogId;
 
 use crate::Sessions;
@@ -212,15 +212,28 @@ pub struct Decision<T> {
     /// the same command again, on the updated image. Only the final outcome is returned to the
     /// caller.
     pub is_last: bool,
+    /// A broker that leaves its ISRs, but will probably return with its logs. The partitions whose
+    /// last leader it was now wait for it.
+    pub(crate) awaited_broker: Option<BrokerId>,
 }
 
 impl<T> Decision<T> {
-    const fn last_step(records: Vec<Record>, outcome: T) -> Self {
+    const fn step(records: Vec<Record>, outcome: T, is_last: bool) -> Self {
         Self {
             records,
             outcome,
-            is_last: true,
+            is_last,
+            awaited_broker: None,
         }
+    }
+
+    const fn last_step(records: Vec<Record>, outcome: T) -> Self {
+        Self::step(records, outcome, true)
+    }
+
+    const fn awaiting(mut self, broker: Option<BrokerId>) -> Self {
+        self.awaited_broker = broker;
+        self
     }
 
     fn map<U>(self, wrap: impl FnOnce(T) -> U) -> Decision<U> {
@@ -228,6 +241,7 @@ impl<T> Decision<T> {
             records: self.records,
             outcome: wrap(self.outcome),
             is_last: self.is_last,
+            awaited_broker: self.awaited_broker,
         }
     }
 }

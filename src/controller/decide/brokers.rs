@@ -104,11 +104,7 @@ pub(super) fn register(
             newcomer.into(),
         ));
     }
-    Decision {
-        records,
-        outcome: Ok(epoch),
-        is_last,
-    }
+    Decision::step(records, Ok(epoch), is_last).awaiting(Some(command.broker))
 }
 
 /// Determines whether a restarted broker's replica of `partition` may have lost records.
@@ -209,27 +205,23 @@ pub(super) fn change_broker_state(
         Ok(broker) => broker,
         Err(error) => return Decision::last_step(Vec::new(), Err(error)),
     };
+    // A broker that was already gone when this controller began may have stopped cleanly.
+    let is_awaited = command.to == BrokerState::Fenced && sessions.is_unheard(broker.id);
     let (records, is_last) = match command.to {
         BrokerState::Fenced => {
             let eligibility = LeaderEligibility::new(image);
-            // A broker that was already gone when this controller began may have stopped cleanly.
-            let eligibility =
-                if sessions.is_unheard(broker.id) && sessions.is_gone(broker.id, broker.epoch) {
-                    eligibility.awaiting_last_leader(sessions)
-                } else {
-                    eligibility.with_sessions(sessions)
-                };
+            let eligibility = if is_awaited {
+                eligibility.awaiting_last_leader(sessions)
+            } else {
+                eligibility.with_sessions(sessions)
+            };
             fence(settings, image, broker, eligibility)
         }
         BrokerState::Unfenced => unfence(settings, image, broker, sessions),
         BrokerState::ShuttingDown => advance_controlled_shutdown(settings, image, broker),
         BrokerState::Unregistered => unregister(settings, image, broker),
     };
-    Decision {
-        records,
-        outcome: Ok(()),
-        is_last,
-    }
+    Decision::step(records, Ok(()), is_last).awaiting(is_awaited.then_some(broker.id))
 }
 
 /// Fences a broker, which also ends its controlled shutdown. Removing the broker from all its ISRs

@@ -43,11 +43,7 @@ pub(super) fn handle_checkup(
         }
     };
     let (records, is_last) = decided.unwrap_or((Vec::new(), true));
-    Decision {
-        records,
-        outcome: (),
-        is_last,
-    }
+    Decision::step(records, (), is_last)
 }
 
 /// Lets elections rely on the logs that `brokers` have synced (decision 0059).

@@ -89,11 +89,7 @@ pub(super) fn alter(
         let _ = after.apply_records(&records);
         let (changes, is_all) = on_election_config_change(settings, &after, sessions);
         if !is_all {
-            return Decision {
-                records: changes,
-                outcome,
-                is_last: false,
-            };
+            return Decision::step(changes, outcome, false);
         }
         records.extend(changes);
     }

@@ -45,6 +45,7 @@ pub(super) fn assign_replicas_to_dirs(
         broker,
         records: Vec::new(),
         seen: BTreeSet::new(),
+        has_stepped_aside: false,
     };
     let mut outcome = AssignedReplicas::new();
     for (directory, topics) in &command.directories {
@@ -57,7 +58,8 @@ pub(super) fn assign_replicas_to_dirs(
         });
         outcome.push((*directory, topics.collect()));
     }
-    Decision::last_step(assignment.records, Ok(outcome))
+    let awaited = assignment.has_stepped_aside.then_some(broker.id);
+    Decision::last_step(assignment.records, Ok(outcome)).awaiting(awaited)
 }
 
 /// The working state for one `AssignReplicas` request.
@@ -68,6 +70,8 @@ struct DirectoryAssigner<'a> {
     broker: &'a BrokerImage,
     records: Vec<Record>,
     seen: BTreeSet<(TopicId, i32)>,
+    /// Whether an in-sync replica has been reported as lost.
+    has_stepped_aside: bool,
 }
 
 impl DirectoryAssigner<'_> {
@@ -102,6 +106,7 @@ impl DirectoryAssigner<'_> {
         let eligibility = LeaderEligibility::new(self.image);
         let steps_aside =
             Location::of(directory) == Location::Lost && partition.isr.contains(&self.broker.id);
+        self.has_stepped_aside |= steps_aside;
         let eligibility = if steps_aside {
             eligibility.awaiting_last_leader(self.sessions)
         } else {

@@ -51,9 +51,5 @@ pub(super) fn record_directory_states(
     if is_last {
         records.extend(report);
     }
-    Decision {
-        records,
-        outcome: Ok(()),
-        is_last,
-    }
+    Decision::step(records, Ok(()), is_last)
 }

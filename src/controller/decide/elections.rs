@@ -76,11 +76,7 @@ pub(super) fn run_periodic_balancing(settings: &Settings, image: &MetadataImage)
     if !records.is_empty() {
         // Commit the new assignments first. `is_last: false` makes the controller call this
         // function again, to hold the elections.
-        return Decision {
-            records,
-            outcome: (),
-            is_last: false,
-        };
+        return Decision::step(records, (), false);
     }
     let is_wanted = settings.rebalances_leaders;
     let is_given_up = |leader| image.assignments(leader) != Assignments::All;
@@ -99,11 +95,7 @@ pub(super) fn run_periodic_balancing(settings: &Settings, image: &MetadataImage)
             }
         },
     );
-    Decision {
-        records,
-        outcome: (),
-        is_last,
-    }
+    Decision::step(records, (), is_last)
 }
 
 /// Holds a preferred leader election in each partition whose preferred replica is on `broker` and
@@ -127,11 +119,7 @@ pub(super) fn elect_broker_as_preferred_leader(
             update.request_preferred_election();
         },
     );
-    Decision {
-        records,
-        outcome: (),
-        is_last,
-    }
+    Decision::step(records, (), is_last)
 }
 
 fn is_led_by_preferred(partition: &PartitionImage) -> bool {

@@ -36,15 +36,8 @@ pub(super) fn handle_heartbeat(
     let failed = &command.offline_directories;
     if broker.directories.iter().any(|dir| failed.contains(dir)) {
         let records = remove_failed_directories(settings, image, broker, failed);
-        return Decision {
-            records,
-            outcome: Ok(heartbeat_answer(
-                broker,
-                command.applied,
-                current_state(broker),
-            )),
-            is_last: false,
-        };
+        let answer = heartbeat_answer(broker, command.applied, current_state(broker));
+        return Decision::step(records, Ok(answer), false);
     }
     let next = next_state(image, broker, command, sessions);
     let (records, is_last) = match next {
@@ -57,11 +50,9 @@ pub(super) fn handle_heartbeat(
         LifecycleState::Unfenced => unfence(settings, image, broker, sessions),
         LifecycleState::ControlledShutdown => advance_controlled_shutdown(settings, image, broker),
     };
-    Decision {
-        records,
-        outcome: Ok(heartbeat_answer(broker, command.applied, next)),
-        is_last,
-    }
+    let leaves = next != LifecycleState::Unfenced;
+    let answer = heartbeat_answer(broker, command.applied, next);
+    Decision::step(records, Ok(answer), is_last).awaiting(leaves.then_some(broker.id))
 }
 
 /// A broker's current or next state.

@@ -50,10 +50,11 @@ pub(super) fn replicas_without_disks<'a>(
     image: &'a MetadataImage,
     partition: &'a PartitionImage,
 ) -> impl Iterator<Item = BrokerId> + 'a {
-    partition.replicas.iter().copied().filter(|id| {
-        image.brokers().find(*id).is_some_and(|it| it.is_active())
-            && is_directory_awaited(image, partition, *id)
-    })
+    partition
+        .replicas
+        .iter()
+        .copied()
+        .filter(|id| image.brokers().is_active(*id) && is_directory_awaited(image, partition, *id))
 }
 
 /// A partition's only replica, if it is lost and the metadata do not say where. When its broker is

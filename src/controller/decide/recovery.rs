@@ -111,8 +111,7 @@ pub(crate) fn replicas_to_ask<'a>(
     partition: &'a PartitionImage,
     policy: UncleanRecoveryPolicy,
 ) -> impl Iterator<Item = BrokerId> + 'a {
-    let is_active = |id: &BrokerId| image.brokers().find(*id).is_some_and(|it| it.is_active());
-    let lost = only_replica_without_home(partition).filter(is_active);
+    let lost = only_replica_without_home(partition).filter(|id| image.brokers().is_active(*id));
     candidates(image, partition, policy).chain(lost.filter(|_| policy.is_unclean_allowed))
 }
 

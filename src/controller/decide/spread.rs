@@ -74,11 +74,8 @@ pub(super) fn start_automatic_moves(
         update.build_records(row.topic.id(), row.index)
     });
     let records: Vec<Record> = changes.flatten().collect();
-    Decision {
-        is_last: records.is_empty(),
-        records,
-        outcome: (),
-    }
+    let is_last = records.is_empty();
+    Decision::step(records, (), is_last)
 }
 
 /// Checks that every replica on a broker that is being decommissioned can move to another broker.

@@ -155,13 +155,7 @@ impl<'a> Group<'a> {
             CommandEffects::from_records(&self.pending_image, &next, &decision.records, &lossless);
         effects.detect_restart_from_older_data(&self.pending_image, &next, command);
         self.effects.push(effects);
-        self.absences = Absence::begun_by(
-            command,
-            self.sessions,
-            &decision.records,
-            &self.pending_image,
-            &next,
-        );
+        self.absences = Absence::begun_by(&decision, &self.pending_image, &next);
         self.pending_image = next;
         self.size += size;
         self.records.extend(decision.records);

@@ -23,7 +23,9 @@ use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, To
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use ottla_storage::time::MonoMillis;
 
-use crate::{Command, PartitionKey, Sessions};
+use crate::PartitionKey;
+use crate::command::Outcome;
+use crate::decide::Decision;
 
 /// A last leader that has left its partition without a leader, and is still eligible to lead.
 #[derive(Clone, Debug, Hash)]
@@ -80,25 +82,17 @@ impl Absence {
         found
     }
 
-    /// Finds the waits that begin because `command` has emptied an ISR. Its `records` have changed
-    /// the image `before` into `after`.
+    /// Finds the waits that begin with `decision`, which has changed the image `before` into
+    /// `after`.
     pub(crate) fn begun_by(
-        command: &Command,
-        sessions: &Sessions,
-        records: &[Record],
+        decision: &Decision<Outcome>,
         before: &MetadataImage,
         after: &MetadataImage,
     ) -> Vec<Self> {
-        let leaving = match command {
-            Command::Heartbeat(beat) if beat.asks_to_step_aside() || beat.wants_shut_down => {
-                beat.broker
-            }
-            Command::AssignReplicas(report) => report.broker,
-            Command::RegisterBroker(registration) => registration.broker,
-            Command::ChangeBroker(change) if sessions.is_unheard(change.broker) => change.broker,
-            _ => return Vec::new(),
+        let Some(leaving) = decision.awaited_broker else {
+            return Vec::new();
         };
-        let found = records.iter().filter_map(|record| {
+        let found = decision.records.iter().filter_map(|record| {
             let Record::PartitionChange(change) = record else {
                 return None;
             };

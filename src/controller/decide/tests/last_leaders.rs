@@ -243,6 +243,14 @@ impl Timed {
         })]);
     }
 
+    /// The broker begins a controlled shutdown, and is gone before it hears the answer.
+    fn begin_to_stop(&mut self, id: i32) {
+        self.submit([Command::Heartbeat(Heartbeat {
+            wants_shut_down: true,
+            ..self.heartbeat(id)
+        })]);
+    }
+
     fn find_dead(&mut self, id: i32) {
         let epoch = self.world.broker_epoch(id);
         self.world
@@ -294,6 +302,7 @@ fn a_crash_that_the_controller_sees_starts_no_wait() {
 fn a_last_leader_that_may_have_stopped_cleanly_is_awaited_for_a_session() {
     for leave in [
         Timed::stop,
+        Timed::begin_to_stop,
         Timed::find_dead,
         Timed::register_after_clean_stop,
     ] {
