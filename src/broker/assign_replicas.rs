@@ -52,8 +52,7 @@ pub async fn run(broker: Arc<Broker>, channel: ControllerChannel) {
         let image = broker.metadata.image();
         reports.forget_what_is_over(&image, broker.id);
         let due = reports.due(&image, PARTITIONS_PER_REQUEST_MAX);
-        // New reports come first, so there is none if the first one is a repetition.
-        if !due.first().is_some_and(|(key, _)| reports.is_new(*key)) {
+        if reports.is_all_answered() {
             broker.replicas.in_doubt().note_answered();
         }
         if due.is_empty() {
@@ -137,8 +136,8 @@ impl Reports {
             .collect()
     }
 
-    fn is_new(&self, key: ReplicaKey) -> bool {
-        self.0.get(&key).is_some_and(|it| it.resend_at.is_none())
+    fn is_all_answered(&self) -> bool {
+        self.0.values().all(|it| it.resend_at.is_some())
     }
 
     /// Records the controller's answer to the report that the replica `key` is in the directory

@@ -10,6 +10,8 @@
 //! - After a failure, the next call waits with exponential back-off, even if it is urgent.
 //! - The broker asks to stay fenced until it can serve, and asks to be fenced while its health
 //!   check fails.
+//! - A starting broker also stays fenced until the controller has answered its reports of the
+//!   replicas' directories (invariant R17).
 //! - A controlled shutdown has a timeout, so an unreachable controller cannot prevent the broker
 //!   from stopping.
 
@@ -132,6 +134,7 @@ pub struct Life {
     is_ready: bool,
     /// Whether the last health check passed.
     is_healthy: bool,
+    is_reporting_directories: bool,
     call: CallState,
     failures: u32,
     /// When the next registration or heartbeat must be sent to the controller.
@@ -156,6 +159,7 @@ impl Life {
             is_registered: false,
             is_ready: false,
             is_healthy: true,
+            is_reporting_directories: false,
             call: CallState::Idle,
             failures: 0,
             next_call_at: now,
@@ -168,6 +172,11 @@ impl Life {
     /// The current state.
     pub const fn state(&self) -> State {
         self.state
+    }
+
+    /// Notes whether the controller has yet to answer a report of a replica's directory.
+    pub const fn set_reporting_directories(&mut self, is_reporting: bool) {
+        self.is_reporting_directories = is_reporting;
     }
 
     /// When the next [`Event::Tick`] is due, or `None` if nothing is scheduled.
@@ -325,9 +334,10 @@ impl Life {
         }
         self.call = CallState::InFlight;
         let is_abandoning = self.handover_deadline.is_some_and(|at| now >= at);
+        let is_unplaced = self.state < State::Running && self.is_reporting_directories;
         effects.push(if self.is_registered {
             Effect::Beat {
-                wants_fence: !self.can_serve() || is_abandoning,
+                wants_fence: !self.can_serve() || is_unplaced || is_abandoning,
                 wants_shut_down: self.state == State::PendingControlledShutdown,
             }
         } else {

@@ -171,6 +171,8 @@ impl Driver {
         let mut event = Event::Tick;
         loop {
             let mut effects = Vec::new();
+            let is_answered = self.broker.replicas.in_doubt().is_answered();
+            self.life.set_reporting_directories(!is_answered);
             self.life.handle(clock::mono(), event, &mut effects);
             for effect in effects {
                 self.perform_effect(effect);
@@ -338,9 +340,6 @@ impl Driver {
                 if wants_fence && wants_shut_down {
                     self.warn_of_unfinished_leadership_transfers();
                 }
-                let is_reporting_directories = self.life.state() < State::Running
-                    && !self.broker.replicas.in_doubt().is_answered();
-                let wants_fence = wants_fence || is_reporting_directories;
                 let request = self.heartbeat_request(wants_fence, wants_shut_down);
                 let channel = self.channel.clone();
                 let broker = self.broker.clone();

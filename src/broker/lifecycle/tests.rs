@@ -78,6 +78,30 @@ fn an_unhealthy_broker_asks_to_be_fenced_until_it_recovers() {
 }
 
 #[test]
+fn only_a_starting_broker_stays_fenced_while_it_reports_directories() {
+    let mut story = Harness::with_starting_broker();
+    story.life.set_reporting_directories(true);
+    story.handle_event(Event::Tick);
+    story.handle_event(Event::Registered(epoch()));
+    story.handle_event(heartbeat_answer(true, true));
+    assert_eq!(
+        story.handle_event(Event::Ready),
+        [heartbeat_effect(true, false)]
+    );
+    story.handle_event(heartbeat_answer(true, true));
+    story.life.set_reporting_directories(false);
+    let unfence = vec![heartbeat_effect(false, false)];
+    assert_eq!(
+        story.advance_to_deadline(),
+        (FAST_HEARTBEAT_INTERVAL, unfence.clone())
+    );
+
+    story.handle_event(heartbeat_answer(true, false));
+    story.life.set_reporting_directories(true);
+    assert_eq!(story.advance_to_deadline(), (HEARTBEAT_INTERVAL, unfence));
+}
+
+#[test]
 fn a_new_controller_gets_a_heartbeat_at_once_even_after_failed_calls() {
     let mut story = Harness::with_running_broker();
     for _ in 0..2 {
