@@ -51,7 +51,7 @@ impl Broker {
     /// Checks this node for problems, and returns all of them. The check may block on a disk, so do
     /// not call it on a data core.
     pub fn problems(&self) -> Listing {
-        let mut found = node::disk_problems(self);
+        let mut found = node::disk_problems(self, &self.metadata.image());
         found.extend(node::records_set_aside_problem(self));
         let mut checks = self.problem_checks.lock();
         let image = self.metadata.image();

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_metadata::ids::Location;
-use ottla_metadata::{MetadataImage, TopicId};
-use ottla_storage::log_dir::NotedOffsets;
+use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
+use ottla_storage::log_dir::{LogDir, NotedOffsets};
 use ottla_telemetry::clock;
 use ottla_telemetry::facts::{descriptor_problem, open_descriptors, space_problem};
 use ottla_telemetry::listing::listed;
@@ -24,7 +24,7 @@ const REPORTED_INVARIANT_VIOLATIONS_MAX: usize = 20;
 /// failover.
 const WRITES_STALLED_AFTER: Duration = Duration::from_secs(10);
 
-pub(super) fn disk_problems(broker: &Broker) -> Vec<Problem> {
+pub(super) fn disk_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
     let found = broker.replicas.directories().iter().filter_map(|dir| {
         let path = dir.path().display().to_string();
         let (code, state) = match dir.failure() {
@@ -48,16 +48,41 @@ pub(super) fn disk_problems(broker: &Broker) -> Vec<Problem> {
         .directories()
         .iter()
         .filter(|dir| broker.replicas.answers(dir));
-    let strays = answering.filter_map(|dir| {
-        let sizes = broker.stray_sizes.of(dir);
-        let count = sizes.len();
-        let mebibytes = sizes.iter().sum::<u64>().div_ceil(1 << 20);
-        let path = dir.path().display();
-        let message =
-            format!("logs that no replica uses, in {path}/*-stray.* and {path}/*-stray: {count}, with {mebibytes} MiB");
-        (count > 0).then(|| Problem::new(Code::StrayLogs, message).affecting("directory", [path]))
-    });
+    let strays = answering.filter_map(|dir| stray_logs_problem(broker, image, dir));
     found.chain(strays).collect()
+}
+
+fn stray_logs_problem(broker: &Broker, image: &MetadataImage, dir: &LogDir) -> Option<Problem> {
+    let sizes = broker.stray_sizes.of(dir);
+    let count = sizes.len();
+    if count == 0 {
+        return None;
+    }
+    let mebibytes = sizes.iter().sum::<u64>().div_ceil(1 << 20);
+    let path = dir.path().display();
+    let message = format!(
+        "logs that no replica uses, in {path}/*-stray.* and {path}/*-stray: {count}, with {mebibytes} MiB"
+    );
+    let mut problem = Problem::new(Code::StrayLogs, message).affecting("directory", [path]);
+    let only_copies = dir.strays().into_iter().filter_map(|(key, name)| {
+        let topic = image.topics().by_id(TopicId::new(key.log.uuid()))?;
+        let index = PartitionIndex::from_wire(key.partition.try_into().ok()?)?;
+        let is_only_replica = topic.partition(index)?.replicas == [broker.id];
+        (is_only_replica && dir.path().join(name).exists())
+            .then(|| format!("{}-{index}", topic.name()))
+    });
+    let only_copies: Vec<_> = only_copies.collect();
+    if !only_copies.is_empty() {
+        problem.message = format!(
+            "{}; they may hold records that are missing from {}, of which no other broker has a replica",
+            problem.message,
+            listed(only_copies)
+        );
+        "read these logs with `ottla log dump`, and produce the records that you need again before \
+         you remove them; see \"Records were set aside\" in docs/disks.md"
+            .clone_into(&mut problem.cure);
+    }
+    Some(problem)
 }
 
 pub(super) fn log_recovery_problem(broker: &Broker) -> Option<Problem> {

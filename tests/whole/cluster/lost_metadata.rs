@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use ottla_jepsen::launch::NodeCommand;
 
+use crate::lab::problems::Health as _;
 use crate::lab::run::ottla;
-use crate::lab::{IDS, Lab, OTTLA, assert_says, at, copy_directory, free_addresses, named};
+use crate::lab::{IDS, Lab, OTTLA, assert_says, at, copy_directory, free_addresses, named, until};
 use crate::node::refused_starts::start;
 use crate::repair::{create, until_in_sync};
 
@@ -158,6 +159,34 @@ fn a_single_node_with_two_quorum_logs_exits_until_one_is_moved_away() {
     fs::rename(second.join("raft"), lab.path("raft-of-second")).unwrap();
     lab.start_all();
     assert_has_record(&lab);
+}
+
+/// Regression: health advised removing the directory that had the only copy of the records.
+#[test]
+fn health_names_a_partition_whose_only_log_other_metadata_have_set_aside() {
+    let mut lab = Lab::alone();
+    let (first, second) = (lab.data(1), lab.path("second"));
+    let name = second.to_str().unwrap();
+    let cordon = format!("cordoned.log.dirs={}", first.display());
+    lab.add_flags(1, &["--data", name, "-c", &cordon]);
+    lab.start_all();
+    create(&lab, &[1], &[]);
+    lab.run("produce t", "paid\n");
+    lab.stop(1);
+    ottla(&["quorum", "recover", "--yes", "--data", name]).succeeded();
+    let on_second_disk = NodeCommand::new(OTTLA)
+        .arguments(["node", "start", "--data", name])
+        .arguments(["--listen", "127.0.0.1:0", "--http", "off"])
+        .spawn()
+        .unwrap();
+    until("the log is set aside", || !second.join("t-0").exists());
+    on_second_disk.kill().unwrap();
+    fs::rename(second.join("raft"), lab.path("raft-of-second")).unwrap();
+    let both = ["--data", first.to_str().unwrap(), "--data", name];
+    ottla(&[&["quorum", "recover", "--yes"], &both[..]].concat()).succeeded();
+    lab.start_all();
+    let problem = lab.until_problem("stray-logs", "directory:").to_string();
+    assert!(problem.contains("are missing from t-0"), "{problem}");
 }
 
 /// The start fails after it has stored the cluster id, because it cannot create the quorum's log.
