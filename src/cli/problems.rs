@@ -64,8 +64,11 @@ impl Reported {
         all
     }
 
-    /// Asks every node that can be reached, for a command that knows only the `metadata`.
-    pub(crate) async fn query_all(client: &mut Client, metadata: &Metadata) -> Self {
+    /// Asks every node that can be reached, but only if a partition of `metadata` has no leader.
+    pub(crate) async fn query_if_leaderless(client: &mut Client, metadata: &Metadata) -> Self {
+        if metadata.partitions().all(|one| one.leader.is_some()) {
+            return Self::default();
+        }
         let quorum = crate::quorum::query(client).await;
         let has_controllers = quorum.is_ok_and(|it| it.has_separate_controllers());
         let live: Vec<_> = metadata.brokers.keys().copied().collect();

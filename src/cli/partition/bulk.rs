@@ -17,6 +17,7 @@ use serde::Serialize;
 use super::elect::Options;
 use crate::broker::assignments;
 use crate::output::{Report, Table, optional, print};
+use crate::problems::Reported;
 use crate::{confirm, replica_logs, say};
 
 /// The maximum number of partitions in one request.
@@ -45,6 +46,13 @@ struct Outcome {
     error: Option<String>,
 }
 
+/// What the metadata of a partition do not say about its brokers.
+struct Brokers {
+    drained: BTreeSet<i32>,
+    /// They have started without a disk, and can lead with empty logs.
+    lacking_directory: BTreeSet<i32>,
+}
+
 impl Kind {
     fn is_needed(self, partition: &Partition) -> bool {
         match self {
@@ -54,16 +62,11 @@ impl Kind {
     }
 
     /// Why the election cannot succeed, as far as the metadata show.
-    fn obstacle(
-        self,
-        metadata: &Metadata,
-        partition: &Partition,
-        drained: &BTreeSet<i32>,
-    ) -> Option<String> {
+    fn obstacle(self, partition: &Partition, brokers: &Brokers) -> Option<String> {
         match self {
             Self::Preferred => {
                 let first = partition.replicas.first()?;
-                if drained.contains(first) {
+                if brokers.drained.contains(first) {
                     return Some(format!("its preferred broker {first} is drained"));
                 }
                 let is_ready = partition.isr.contains(first) && !partition.offline.contains(first);
@@ -71,9 +74,9 @@ impl Kind {
                     .then(|| format!("its preferred replica on broker {first} is not in sync"))
             }
             Self::Unclean => {
-                // A broker that runs without the replica's disk can lead with an empty log.
-                let is_running = |id| metadata.brokers.contains_key(id);
-                (!partition.replicas.iter().any(is_running))
+                let can_lead =
+                    |id| !partition.offline.contains(id) || brokers.lacking_directory.contains(id);
+                (!partition.replicas.iter().any(can_lead))
                     .then(|| "none of its replicas is available".to_owned())
             }
         }
@@ -85,8 +88,13 @@ pub(super) async fn run(options: &Options, kind: Kind) -> Result<()> {
     let metadata =
         replica_logs::scope(&mut client, options.topic.as_ref(), options.partition).await?;
     let cluster = client.cluster().await?;
-    let drained = assignments::drained(&mut client, &cluster).await?;
-    let mut partitions = needed(&metadata, kind, &drained);
+    let brokers = Brokers {
+        drained: assignments::drained(&mut client, &cluster).await?,
+        lacking_directory: Reported::query_if_leaderless(&mut client, &metadata)
+            .await
+            .lacking_directory(),
+    };
+    let mut partitions = needed(&metadata, kind, &brokers);
     if partitions.is_empty() {
         say(match kind {
             Kind::Preferred => "there is nothing to elect: each partition has its preferred leader",
@@ -133,7 +141,7 @@ pub(super) async fn run(options: &Options, kind: Kind) -> Result<()> {
 }
 
 /// The partitions that need an election. Each counts as failed until its election has succeeded.
-fn needed(metadata: &Metadata, kind: Kind, drained: &BTreeSet<i32>) -> Vec<Outcome> {
+fn needed(metadata: &Metadata, kind: Kind, brokers: &Brokers) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     for (name, topic) in &metadata.topics {
         for (index, partition) in &topic.partitions {
@@ -143,7 +151,7 @@ fn needed(metadata: &Metadata, kind: Kind, drained: &BTreeSet<i32>) -> Vec<Outco
                     partition: *index,
                     leader: partition.leader,
                     status: "failed",
-                    error: kind.obstacle(metadata, partition, drained),
+                    error: kind.obstacle(partition, brokers),
                 });
             }
         }
@@ -208,5 +216,31 @@ impl Report for Outcomes {
             table.row([&one.topic, &one.partition, &optional(one.leader), &status]);
         }
         table.write(out)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offline_replica_can_win_an_unclean_election_only_if_its_disk_is_missing() {
+        let partition = Partition {
+            error: ErrorCode::LeaderNotAvailable,
+            leader: None,
+            leader_epoch: 1,
+            replicas: vec![1],
+            isr: Vec::new(),
+            offline: vec![1],
+            adding: Vec::new(),
+        };
+        for (lacking, can_win) in [(1, true), (2, false)] {
+            let brokers = Brokers {
+                drained: BTreeSet::new(),
+                lacking_directory: [lacking].into(),
+            };
+            let obstacle = Kind::Unclean.obstacle(&partition, &brokers);
+            assert_eq!(obstacle.is_none(), can_win);
+        }
     }
 }

@@ -90,11 +90,7 @@ pub(super) async fn run(options: &Options) -> Result<()> {
     let mut metadata =
         replica_logs::scope(&mut client, options.topic.as_ref(), options.partition).await?;
     crate::reassign::note_additions(&client, &mut metadata).await;
-    let reported = if metadata.partitions().any(|one| one.leader.is_none()) {
-        Reported::query_all(&mut client, &metadata).await
-    } else {
-        Reported::default()
-    };
+    let reported = Reported::query_if_leaderless(&mut client, &metadata).await;
     let leaderless = leaderless::query(&mut client, &metadata, &reported).await?;
     let mut elections = Elections::query(&client, &metadata, &leaderless, options).await?;
     for warning in &elections.warnings {
