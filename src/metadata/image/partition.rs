@@ -229,8 +229,8 @@ impl PartitionImage {
         &self,
         leader_epoch: i32,
     ) -> Result<Self, RecordError> {
-        let epoch = LeaderEpoch::from_wire(leader_epoch)
-            .filter(|epoch| *epoch <= self.leader_epoch && Some(*epoch) > self.unclean_epoch)
+        let epoch = self
+            .election_epoch_after(self.unclean_epoch, leader_epoch)
             .ok_or(RecordError::Field("epoch of an unclean election"))?;
         Ok(Self {
             unclean_epoch: Some(epoch),
@@ -243,13 +243,22 @@ impl PartitionImage {
         &self,
         leader_epoch: i32,
     ) -> Result<Self, RecordError> {
-        let epoch = LeaderEpoch::from_wire(leader_epoch)
-            .filter(|epoch| *epoch <= self.leader_epoch && Some(*epoch) > self.outsider_epoch)
+        let epoch = self
+            .election_epoch_after(self.outsider_epoch, leader_epoch)
             .ok_or(RecordError::Field("epoch of an outsider election"))?;
         Ok(Self {
             outsider_epoch: Some(epoch),
             ..self.clone()
         })
+    }
+
+    fn election_epoch_after(
+        &self,
+        previous: Option<LeaderEpoch>,
+        leader_epoch: i32,
+    ) -> Option<LeaderEpoch> {
+        LeaderEpoch::from_wire(leader_epoch)
+            .filter(|epoch| *epoch <= self.leader_epoch && Some(*epoch) > previous)
     }
 
     /// The partition as the feature levels below 29 store it, or `None` if that makes no
