@@ -107,8 +107,7 @@ fn depose(
     let Some(partition) = partition_of(image, key) else {
         return false;
     };
-    let can_lead =
-        |id| ahead.contains(&id) && image.brokers().find(id).is_some_and(|it| it.is_active());
+    let can_lead = |id| ahead.contains(&id) && image.brokers().is_active(id);
     if !has_successor(partition, broker.id, can_lead) {
         return false;
     }

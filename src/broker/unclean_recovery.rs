@@ -209,8 +209,7 @@ async fn ask_for_log_reports(broker: &Broker, to: BrokerId, keys: &[PartitionKey
         topics: Some(topics.collect()),
         open: true,
     };
-    let is_active =
-        |image: &MetadataImage| image.brokers().find(to).is_some_and(|it| it.is_active());
+    let is_active = |image: &MetadataImage| image.brokers().is_active(to);
     let answer = broker.ask_peer(to, request, is_active, |response| {
         parse_log_reports(to, &response)
     });

@@ -77,12 +77,12 @@ pub use unmounted::NotMounted;
 
 /// How long a stopping node tries to transfer the leadership of its partitions to other brokers.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the last active broker tries to tell the controller that it stops. Its partitions then
-/// wait for it, which they would not after a kill. Often there is no controller left to answer.
-const LAST_BROKER_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 /// The shorter limit for a node whose address has changed. The other nodes may be unable to reach
 /// it.
 const RESTART_HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the last active broker tries to tell the controller that it stops. Its partitions then
+/// wait for it, which they would not after a kill. Often there is no controller left to answer.
+const LAST_BROKER_SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The file systems that a node uses. Tests can substitute simulated file systems.
 #[derive(Clone, Debug)]
