@@ -57,12 +57,17 @@ pub(crate) struct SegmentAnalysis {
     pub(crate) has_cut_tail: bool,
 }
 
-/// Batches of one epoch with no gap between their bytes or their offsets.
+/// Batches of one epoch with no gap between their bytes or their offsets. The leader epoch
+/// checkpoint has no boundary among them, so a batch with a wrong epoch cannot hide among its
+/// neighbours.
 #[derive(Clone, Debug)]
 struct ContiguousBatches {
     bytes: Range<u64>,
     offsets: Range<Offset>,
     epoch: Option<LeaderEpoch>,
+    /// The checkpoint's epoch for the last offset of each batch, which is what a read compares. The
+    /// first offset may lie below the log start, where the checkpoint begins.
+    epoch_in_checkpoint: Option<LeaderEpoch>,
     is_single: bool,
     /// Whether these batches directly follow zeroed bytes. If so, the zeros may extend into the
     /// first batch's base offset. The CRC would not reveal that, because it does not include the
@@ -104,7 +109,9 @@ pub(crate) fn analyze_segment(
 
 fn find_contiguous_batches(
     home: &Arc<SegmentDir>,
-    SegmentConstraints { base, next, .. }: SegmentConstraints<'_>,
+    SegmentConstraints {
+        base, next, epochs, ..
+    }: SegmentConstraints<'_>,
     file: &dyn File,
     size: u64,
 ) -> Result<Vec<ContiguousBatches>, ScanError> {
@@ -144,6 +151,7 @@ fn find_contiguous_batches(
         let bytes = position..reader.position();
         let offsets = header.base_offset()..header.next_offset();
         let epoch = header.leader_epoch();
+        let epoch_in_checkpoint = epochs.epoch_for_offset(header.last_offset());
         let is_as_indexed = index
             .last_offset_of_batch_at(position)
             .map(|last| last == header.last_offset());
@@ -155,8 +163,8 @@ fn find_contiguous_batches(
         // them in a separate run allows them to be dropped without the earlier batches.
         match runs.last_mut().filter(|_| Some(offsets.start) != next) {
             Some(run)
-                if (run.bytes.end, run.offsets.end, run.epoch)
-                    == (position, offsets.start, epoch) =>
+                if (run.bytes.end, run.offsets.end) == (position, offsets.start)
+                    && (run.epoch, run.epoch_in_checkpoint) == (epoch, epoch_in_checkpoint) =>
             {
                 (run.bytes.end, run.offsets.end, run.is_single) = (bytes.end, offsets.end, false);
             }
@@ -164,6 +172,7 @@ fn find_contiguous_batches(
                 bytes,
                 offsets,
                 epoch,
+                epoch_in_checkpoint,
                 is_single: true,
                 is_after_zeros: exposed == Some(position),
                 is_confirmed: is_as_indexed == Some(true),
@@ -263,9 +272,8 @@ fn confirm_offsets_by_adjacent_batches(
 impl SegmentConstraints<'_> {
     fn contradicts_epoch_checkpoint(&self, run: &ContiguousBatches) -> bool {
         // The checkpoint is reliable only below the recovery point.
-        let known = self
-            .epochs
-            .epoch_for_offset(run.offsets.start)
+        let known = run
+            .epoch_in_checkpoint
             .filter(|_| run.offsets.start < self.recovery_point);
         known.is_some() && known != run.epoch
     }

@@ -77,12 +77,13 @@ impl HolePatch {
         let mut order = LogOrder::new(patch.offsets.start, None);
         for batch in Batches::new(records) {
             let batch = batch.ok()?;
-            // Drop the empty batches that stand in for missing offsets in the source replica's log,
-            // because they may extend beyond `offsets`.
-            if !has_no_records_or_producer(batch.header()) {
-                order.check(&batch).ok()?;
-                patch.has_other_epochs |= batch.header().leader_epoch() != epoch;
+            let header = batch.header();
+            if header.next_offset() <= patch.offsets.end && order.check(&batch).is_ok() {
+                patch.has_other_epochs |= header.leader_epoch() != epoch;
                 patch.bytes.extend_from_slice(batch.bytes());
+            } else if !has_no_records_or_producer(header) {
+                // Only a filler may extend beyond `offsets`. A new one then takes its place.
+                return None;
             }
         }
         patch.last_epoch = order.last_epoch().or(epoch);
@@ -92,7 +93,7 @@ impl HolePatch {
                 .bytes
                 .extend_from_slice(&encode_offset_gap_filler(&rest, patch.last_epoch));
         }
-        (rest.start <= rest.end).then_some(patch)
+        Some(patch)
     }
 
     pub(crate) fn apply(&self, context: &LogContext) -> Result<(), OpenError> {

@@ -1105,3 +1105,79 @@ fn a_log_that_a_repair_could_not_reopen_is_recovered_later() {
     bench.settle();
     assert_eq!(contents(&bench.create(key(0), &config).unwrap()), records);
 }
+
+/// Regression: a salvage took a batch with its neighbour's epoch for a part of that epoch. It then
+/// kept the batch, which reads either accepted or refused for ever.
+#[test]
+fn a_batch_with_the_epoch_of_its_neighbour_is_lost() {
+    // Each batch has two records. The log starts inside the first one.
+    let epochs = [2, 3, 3, 3, 6, 6, 7, 7];
+    for (damaged, wrong_epoch) in [(0, 3), (0, 1), (4, 3), (5, 7), (6, 6)] {
+        let config = Arc::new(LogConfig::default());
+        let (disk, bench, mut log) = open(&config);
+        for leader in epochs {
+            append_values(&mut log, epoch(leader), &["a", "b"]);
+        }
+        commit_and_flush(&mut log, &bench);
+        assert!(log.advance_log_start(offset(1)));
+        commit_and_flush(&mut log, &bench);
+        let answers = query_whole_log(&log.view()).unwrap();
+        bench.close(log);
+        bench.dir.stop(7).unwrap();
+        disk.kill();
+        let original = UndamagedLog {
+            disk,
+            config,
+            answers,
+        };
+        let path = file(FIRST_SEGMENT_NAME);
+        let mut bytes = original.answers.batches.clone();
+        bytes[damaged][15] = wrong_epoch;
+        let disk = original.disk_with_replaced_file(&path, Some(bytes.concat()));
+        let what = format!("batch {damaged} has epoch {wrong_epoch}");
+        let (_bench, log) = original.open_and_drop_damaged_batches(&disk, &what);
+        let ends: Vec<_> = log.view().holes().map(|hole| hole.end).collect();
+        let lost = batch_offset_range(&original.answers.batches[damaged]);
+        assert_eq!(ends, [lost.end], "{what}");
+    }
+}
+
+/// Regression: the patch made its own batch for skipped offsets, with the epoch of an earlier one.
+#[test]
+fn a_patch_copies_the_batches_of_skipped_offsets() {
+    let original = UndamagedLog::new(false);
+    let disk = original.disk_with_replaced_file(&file("leader-epoch-checkpoint"), None);
+    disk.plant(
+        &file(FIRST_SEGMENT_NAME),
+        original.answers.batches[0].clone(),
+    );
+    let whole_hole = |log: &PartitionLog| {
+        let holes: Vec<_> = log.view().holes().collect();
+        holes[0].start..holes[holes.len() - 1].end
+    };
+    let bytes_of = |log: &PartitionLog, offsets: Range<Offset>| {
+        let mut bytes = Vec::new();
+        let mut at = offsets.start;
+        while at < offsets.end {
+            let batch = log.view().read(at, read_limits(1)).unwrap();
+            let batch = batch.read_to_vec().unwrap();
+            at = batch_offset_range(&batch).end;
+            bytes.extend(batch);
+        }
+        bytes
+    };
+    let (bench, donor) = original.open_and_drop_damaged_batches(&disk.fork(), "the donor");
+    let offsets = whole_hole(&donor);
+    let middle = original.build_patch_for_offsets(offset(2)..offset(3));
+    let donor = repair_successfully(&bench, donor, middle);
+    let donor = repair_successfully(&bench, donor, Repair::Skip);
+    let records = bytes_of(&donor, offsets.clone());
+
+    let (bench, log) = original.open_and_drop_damaged_batches(&disk, "the borrower");
+    let patch = Repair::Patch {
+        offsets: offsets.clone(),
+        records: records.clone().into(),
+    };
+    let log = repair_successfully(&bench, log, patch);
+    assert_eq!(bytes_of(&log, offsets), records);
+}
