@@ -21,7 +21,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::events::LogEvent;
-use super::group::{Parallelism, SyncGroupSize};
+use super::group::{JOBS_PER_THREAD, Parallelism, SyncGroupSize};
 use super::queue::TimerAction;
 use super::{Directory, Fault, TRANSIENT_ERROR_RETRY_DELAY};
 use crate::log::LogShared;
@@ -186,7 +186,12 @@ fn flush_logs_together(
     }
     let mut synced: Vec<(Arc<LogShared>, Arc<LogView>)> = Vec::with_capacity(logs.len());
     let work = |log: Arc<LogShared>| (sync_log(directory, &log), log);
-    for (result, log) in threads.map(logs, LOGS_PER_THREAD, work) {
+    let per_thread = if directory.write_ahead.calls_for_short_steps(directory.now()) {
+        JOBS_PER_THREAD
+    } else {
+        LOGS_PER_THREAD
+    };
+    for (result, log) in threads.map(logs, per_thread, work) {
         match result {
             Ok(view) => synced.push((log, view)),
             // A temporary failure loses no data, so the flush is retried.

@@ -28,6 +28,8 @@ const THREADS_MAX: usize = 8;
 /// When jobs run in parallel, one thread is used per this many jobs, up to `THREADS_MAX`. The
 /// number is low because a [`LogJob`] is slow: it typically makes three or more syncs.
 pub(crate) const JOBS_PER_THREAD: usize = 2;
+/// The fewest logs that keep all threads busy.
+pub(crate) const LOGS_PER_SHORT_STEP: usize = THREADS_MAX * JOBS_PER_THREAD;
 
 /// Counts the logs that will be synced together as one group, and their unsynced bytes.
 #[derive(Debug, Default)]

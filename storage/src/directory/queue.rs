@@ -8,6 +8,8 @@
 //!   job or timer gets to run, so flushes cannot starve other work.
 //! - Low-priority flushes, for which no client waits, are dequeued in limited numbers, so that
 //!   thousands of them do not delay acknowledgements.
+//! - While producers call for short steps, a step has only two jobs or low-priority flushes for
+//!   each thread.
 //! - Jobs are dequeued in order. Consecutive jobs on the files of different logs may run in
 //!   parallel.
 
@@ -19,7 +21,7 @@ use std::time::Duration;
 use ottla_platform::sync::{Condvar, Mutex};
 
 use super::Directory;
-use super::group::{LogJob, SyncGroupSize};
+use super::group::{LOGS_PER_SHORT_STEP, LogJob, SyncGroupSize};
 use crate::log::LogShared;
 use crate::time::MonoMillis;
 
@@ -86,6 +88,7 @@ struct QueueState {
     /// Whether a due timer runs before the next job. Jobs and timers take turns, so that neither
     /// kind starves the other.
     is_timers_turn: bool,
+    takes_short_steps: bool,
     /// When the sleeping I/O thread will time out. `None` if the thread is awake or has already
     /// been notified.
     sleeps_until: Option<MonoMillis>,
@@ -194,6 +197,11 @@ impl Queue {
         Some(log)
     }
 
+    /// Sets whether producers would notice a long step of the I/O thread.
+    pub(crate) fn set_short_steps(&self, are_called_for: bool) {
+        self.lock().takes_short_steps = are_called_for;
+    }
+
     /// Takes the next work that is due, without waiting.
     pub(crate) fn take_work(&self, now: MonoMillis) -> Option<Work> {
         self.lock().take_work(now)
@@ -256,11 +264,15 @@ impl QueueState {
     }
 
     fn take_flushes(&mut self, now: MonoMillis) -> Option<Work> {
+        let count_max = if self.takes_short_steps {
+            LOGS_PER_SHORT_STEP
+        } else {
+            LOW_PRIORITY_FLUSHES_AT_ONCE_MAX
+        };
         let low_priority_flushes = std::iter::from_fn(|| self.low_priority_flushes.pop_front());
         let low_priority_flushes =
             low_priority_flushes.filter(|log| log.promote_low_priority_flush());
-        self.flushes
-            .extend(low_priority_flushes.take(LOW_PRIORITY_FLUSHES_AT_ONCE_MAX));
+        self.flushes.extend(low_priority_flushes.take(count_max));
         if self.flushes.is_empty() {
             return None;
         }
@@ -283,7 +295,9 @@ impl QueueState {
     fn take_jobs(&mut self) -> Option<Work> {
         let mut group = Vec::<LogJob>::new();
         let mut load = SyncGroupSize::default();
-        while let Some(posted) = self.jobs.pop_front() {
+        while !(self.takes_short_steps && group.len() == LOGS_PER_SHORT_STEP)
+            && let Some(posted) = self.jobs.pop_front()
+        {
             match posted {
                 QueuedJob::Alone(job) if group.is_empty() => return Some(Work::Job(job)),
                 QueuedJob::OfLog(job)
@@ -350,6 +364,29 @@ mod tests {
             _ => 0,
         });
         assert_eq!(sizes.collect::<Vec<_>>(), [3, 1, 2, 0, 1, 1]);
+    }
+
+    /// Regression: a durable write waited for 128 new logs and 64 of their first syncs.
+    #[test]
+    fn a_short_step_has_few_jobs() {
+        let queue = Queue::new(8);
+        for partition in 0..100 {
+            let log = LogId::new(Uuid::from_u128(1));
+            queue.push(QueuedJob::OfLog(LogJob {
+                key: LogKey { log, partition },
+                topic: Arc::from("t"),
+                unsynced_bytes: 0,
+                work: Box::new(|_| Box::new(|_| ())),
+            }));
+        }
+        let sizes = [true, false].map(|is_short| {
+            queue.set_short_steps(is_short);
+            match queue.take_work(MonoMillis::ZERO) {
+                Some(Work::Group(jobs)) => jobs.len(),
+                _ => 0,
+            }
+        });
+        assert_eq!(sizes, [16, 64]);
     }
 
     /// Regression test. Retention visits the closed logs in a chain of jobs, in which each job

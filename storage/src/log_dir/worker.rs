@@ -34,4 +34,6 @@ fn run_work_item(directory: &Arc<Directory>, work: Work, threads: Parallelism) {
         Work::Group(jobs) => group::run_jobs(directory, jobs, threads),
         Work::Job(job) => job(directory),
     }
+    let are_called_for = directory.write_ahead.calls_for_short_steps(directory.now());
+    directory.queue.set_short_steps(are_called_for);
 }
