@@ -182,8 +182,6 @@ fn health_names_a_partition_whose_only_log_other_metadata_have_set_aside() {
     until("the log is set aside", || !second.join("t-0").exists());
     on_second_disk.kill().unwrap();
     fs::rename(second.join("raft"), lab.path("raft-of-second")).unwrap();
-    let both = ["--data", first.to_str().unwrap(), "--data", name];
-    ottla(&[&["quorum", "recover", "--yes"], &both[..]].concat()).succeeded();
     lab.start_all();
     let problem = lab.until_problem("stray-logs", "directory:").to_string();
     assert!(problem.contains("are missing from t-0"), "{problem}");

@@ -302,7 +302,6 @@ fn a_crash_that_the_controller_sees_starts_no_wait() {
 fn a_last_leader_that_may_have_stopped_cleanly_is_awaited_for_a_session() {
     for leave in [
         Timed::stop,
-        Timed::begin_to_stop,
         Timed::find_dead,
         Timed::register_after_clean_stop,
     ] {
@@ -324,10 +323,12 @@ fn a_last_leader_that_may_have_stopped_cleanly_is_awaited_for_a_session() {
 
 #[test]
 fn after_a_long_stop_the_wait_lasts_a_session_from_the_return_of_a_successor() {
-    for changes_controller in [false, true] {
+    let ways: [fn(&mut Timed, i32); 2] = [Timed::stop, Timed::begin_to_stop];
+    for (stop, changes_controller) in ways.into_iter().flat_map(|it| [(it, false), (it, true)]) {
         let mut timed = Timed::with_sole_leader(FEATURE_MAX, &[]);
         timed.stop(1);
-        timed.stop(2);
+        timed.stop(3);
+        stop(&mut timed, 2);
         if changes_controller {
             timed.change_controller();
         }
