@@ -135,6 +135,9 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
         }
         let heals = ottla_config::healing::wait(&broker.config.values, &image).is_some();
         broker.follower_throttle.pace_healing(heals);
+        broker
+            .leader_throttle
+            .forget_ended_copies(&image, broker.id);
         apply(broker.here(), &delta, &image);
         periodic_work::watch_handovers(broker, &delta);
         if changes_broker_config(broker.id, &delta) {

@@ -127,6 +127,7 @@ enum CallState {
 
 /// The lifecycle state machine of one broker process.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Life {
     state: State,
     interval: Duration,

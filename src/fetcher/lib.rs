@@ -12,13 +12,13 @@
 //! The public items of this crate exist for ottla's own parts and tests.
 
 mod answer;
-mod backlog;
 mod exchange;
 mod leader;
 mod partitions;
 mod pipeline;
 mod session;
 mod tiered;
+mod trend;
 mod window;
 
 pub use answer::{records_of, said};

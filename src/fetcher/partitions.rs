@@ -15,6 +15,7 @@
 //! unchanged.
 
 mod healing;
+mod throttling;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,10 +24,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ottla_metadata::{BrokerId, ImageVersion, MetadataImage, PartitionImage};
-use ottla_platform::collect::CollectTree as _;
 use ottla_replica::following::{Answer, FromLeader, LeaderState};
 use ottla_replica::news::News;
-use ottla_replica::throttle::{Side, Throttle};
+use ottla_replica::throttle::{Charge, Throttle};
 use ottla_replica::view::{Subscriber, View};
 use ottla_replica::{OPEN_PAUSE, Replica, ReplicaKey, Watching};
 use ottla_storage::pace::Backoff;
@@ -35,8 +35,8 @@ use ottla_storage::{LeaderEpoch, Offset};
 use ottla_wire::messages::fetch::PartitionData;
 
 use super::answer::{end_after, records_of, state_of};
-use super::backlog::Backlog;
 use super::session::{Ask, Position, Purpose, Session, epoch_after};
+use throttling::NewCopy;
 
 /// The pauses of a partition that cannot be fetched. The first is short, because a leader may be a
 /// moment behind the metadata. The longest is the default of `replica.fetch.backoff.ms`.
@@ -58,12 +58,6 @@ pub struct Limit<'a> {
 }
 
 impl Limit<'_> {
-    fn covers(&self, key: ReplicaKey) -> bool {
-        let side = (Side::Follower, self.me, self.me);
-        let partition = (key.topic, key.partition);
-        self.throttle.is_set() && self.throttle.covers(self.image, partition, side)
-    }
-
     fn partition(&self, key: ReplicaKey) -> Option<&PartitionImage> {
         Some(
             self.image
@@ -71,6 +65,31 @@ impl Limit<'_> {
                 .by_id(key.topic)?
                 .partition(key.partition)?,
         )
+    }
+}
+
+/// The records of an answer that a replica has appended.
+#[derive(Clone, Copy, Debug)]
+struct Appended {
+    bytes: u64,
+    offset_count: u64,
+    /// Whether they begin below the leader's high watermark.
+    has_committed: bool,
+    high_watermark: u64,
+    /// How many offsets the replica still lacks below the high watermark.
+    lag: u64,
+}
+
+impl Appended {
+    fn new(data: &PartitionData<'_>, start: Offset, end: Offset) -> Self {
+        let high_watermark = u64::try_from(data.high_watermark).unwrap_or(0);
+        Self {
+            bytes: records_of(data).len() as u64,
+            offset_count: end.get().abs_diff(start.get()),
+            has_committed: start.get() < data.high_watermark,
+            high_watermark,
+            lag: high_watermark.saturating_sub(end.get().unsigned_abs()),
+        }
     }
 }
 
@@ -141,6 +160,13 @@ enum FetchStatus {
 }
 
 impl Followed {
+    fn log_end(&self) -> Option<Offset> {
+        match &**self.replica.view() {
+            View::Followed(view) => Some(view.goes_on_at().0),
+            _ => None,
+        }
+    }
+
     fn fetch_status(&self) -> FetchStatus {
         match &**self.replica.view() {
             View::Followed(view) if view.leader_epoch == self.leader_epoch => {
@@ -182,7 +208,8 @@ pub struct Partitions {
     throttled: BTreeSet<ReplicaKey>,
     throttled_by: Option<ImageVersion>,
     /// The copies to which the rate of healing applies.
-    healing: BTreeMap<ReplicaKey, Backlog>,
+    healing: BTreeSet<ReplicaKey>,
+    new_copies: BTreeMap<ReplicaKey, NewCopy>,
     /// The paused copies that must ask the rate of healing again when their timers expire.
     indebted: BTreeSet<ReplicaKey>,
     /// The last reported leader state for each partition whose replica is not aligned yet, because
@@ -213,7 +240,8 @@ impl Default for Partitions {
             is_pipelined: false,
             throttled: BTreeSet::new(),
             throttled_by: None,
-            healing: BTreeMap::new(),
+            healing: BTreeSet::new(),
+            new_copies: BTreeMap::new(),
             indebted: BTreeSet::new(),
             unaligned: BTreeMap::new(),
             omitted: BTreeMap::new(),
@@ -260,6 +288,7 @@ impl Partitions {
         self.flushing.remove(&key);
         self.throttled.remove(&key);
         self.healing.remove(&key);
+        self.new_copies.remove(&key);
         self.indebted.remove(&key);
         self.unaligned.remove(&key);
         self.session.want(key, None);
@@ -351,29 +380,6 @@ impl Partitions {
                     ..position
                 }),
             );
-        }
-    }
-
-    /// Pauses the throttled partitions that have not caught up, while the throttle admits no bytes.
-    fn pause_throttled(&mut self, now: MonoMillis, limit: Limit<'_>) {
-        if !limit.throttle.is_set() {
-            (self.throttled, self.throttled_by) = (BTreeSet::new(), None);
-        }
-        let Some(wait) = limit.throttle.closed_for(now) else {
-            return;
-        };
-        let version = Some(limit.image.version());
-        if std::mem::replace(&mut self.throttled_by, version) != version {
-            let keys = self.all.keys().copied();
-            self.throttled = keys.filter(|key| limit.covers(*key)).collect_tree();
-        }
-        let is_fetched = |key: &ReplicaKey| {
-            let followed = self.all.get(key);
-            followed.is_some_and(|it| !it.is_paused && !it.has_caught_up)
-        };
-        let held: Vec<_> = self.throttled.iter().copied().filter(is_fetched).collect();
-        for key in held {
-            self.pause_until(key, now.saturating_add(wait));
         }
     }
 
@@ -516,20 +522,39 @@ impl Partitions {
         (key, data): (ReplicaKey, &PartitionData<'_>),
         answer: Option<Answer>,
     ) {
+        let is_behind = |_: &Charge| self.all.get(&key).is_some_and(|it| !it.has_caught_up);
+        let charge = limit.charge_for(key).filter(is_behind);
+        let bytes = records_of(data).len() as u64;
+        let mut backlog = bytes;
+        if let Some(appended) = self.pass_on(now, limit, (key, data), answer) {
+            backlog = self.note_progress(now, limit, key, appended);
+            self.pace(now, limit, key, (appended, backlog));
+        }
+        if let Some(charge) = charge {
+            let charged = if charge == Charge::Backlog {
+                backlog
+            } else {
+                bytes
+            };
+            limit.throttle.passed(now, charged);
+            self.throttled.insert(key);
+        }
+    }
+
+    fn pass_on(
+        &mut self,
+        now: MonoMillis,
+        limit: Limit<'_>,
+        (key, data): (ReplicaKey, &PartitionData<'_>),
+        answer: Option<Answer>,
+    ) -> Option<Appended> {
         self.omitted.remove(&key);
         let records = records_of(data);
         self.unconfirmed_bytes += records.len() as u64;
-        let (requested, Some(followed)) =
-            (self.answered_position(key, data), self.all.get_mut(&key))
-        else {
-            return;
-        };
+        let requested = self.answered_position(key, data);
+        let followed = self.all.get_mut(&key)?;
         if !records.is_empty() {
             self.receives_durable_records = followed.replica.flushes_on_ack();
-        }
-        if !followed.has_caught_up && limit.covers(key) {
-            limit.throttle.passed(now, records.len() as u64);
-            self.throttled.insert(key);
         }
         let is_current = |requested: &Position| {
             followed
@@ -547,7 +572,8 @@ impl Partitions {
             if !self.is_pipelined && is_same_epoch && !data.error_code.is_error() {
                 self.unaligned.insert(key, state_of(data));
             }
-            return self.examine(now, key);
+            self.examine(now, key);
+            return None;
         };
         followed.stream = None;
         let expected = end_after(requested.offset, records);
@@ -558,7 +584,8 @@ impl Partitions {
             && ((self.is_hurried && followed.has_caught_up)
                 || expected.get() >= data.high_watermark);
         let Some(answer) = answer else {
-            return self.back_off(now, key);
+            self.back_off(now, key);
+            return None;
         };
         let continues = matches!(answer, Answer::Records { .. });
         followed.replica.leader_said(FromLeader {
@@ -577,13 +604,18 @@ impl Partitions {
                     ..stream
                 });
             }
-            FetchStatus::At(end, _) if end == stream.end => return self.back_off(now, key),
+            FetchStatus::At(end, _) if end == stream.end => {
+                self.back_off(now, key);
+                return None;
+            }
             _ => {}
         }
         followed.backoff.reset();
         followed.is_copying = true;
-        self.pace(now, limit, (key, data), requested.offset..expected);
+        // A replica without files drops its first answer, and fetches it again.
+        let has_appended = !records.is_empty() && followed.log_end() == Some(expected);
         self.examine(now, key);
+        has_appended.then(|| Appended::new(data, requested.offset, expected))
     }
 
     /// Pauses a partition, for longer after each consecutive failure.

@@ -57,6 +57,16 @@ impl Replica {
             .fetch_max(until.as_millis(), Ordering::Relaxed);
     }
 
+    /// Records whether this new replica copies more slowly than its leader's log grows.
+    pub fn set_falling_behind(&self, is_behind: bool) {
+        self.is_falling_behind.store(is_behind, Ordering::Relaxed);
+    }
+
+    /// The last value of [`Replica::set_falling_behind`].
+    pub fn is_falling_behind(&self) -> bool {
+        self.is_falling_behind.load(Ordering::Relaxed)
+    }
+
     /// Whether the last [`Replica::confirm_copying`] still holds.
     pub fn is_copying(&self, now: MonoMillis) -> bool {
         now.as_millis() < self.copying_until.load(Ordering::Relaxed)

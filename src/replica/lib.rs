@@ -134,6 +134,7 @@ pub struct Replica {
     no_open_before: AtomicU64,
     /// Until when this replica counts as copying from its leader, in monotonic milliseconds.
     copying_until: AtomicU64,
+    is_falling_behind: AtomicBool,
     /// The data directory that the metadata assign to this replica.
     assigned_directory: Mutex<DirectoryId>,
     /// The directory that has the log, or in which the log will be created.
@@ -195,6 +196,7 @@ impl Replica {
                 is_expiring_producers: AtomicBool::new(false),
                 no_open_before: AtomicU64::new(0),
                 copying_until: AtomicU64::new(0),
+                is_falling_behind: AtomicBool::new(false),
                 assigned_directory: Mutex::new(assigned_directory),
                 directory: Mutex::default(),
                 damage_state: Mutex::default(),

@@ -8,22 +8,28 @@
 //! - An in-sync replica is never throttled, because producers wait for it.
 //! - A throttle that belongs to moves slows only the replicas that they add. Any other replica that
 //!   lags leaves its partition short of a copy.
+//! - Such a throttle charges a new replica only its [`Backlog`], so the copy gains on its producers.
+//!   A list that another tool has set charges every byte, as in Kafka.
 //! - The throttle never shortens a response. It delays later responses instead, so the average rate
 //!   holds for responses of any size.
 //! - The follower also paces the copies of healing that no throttle covers. They get its rate once
 //!   more if one is set, and otherwise a default rate.
 
+mod backlog;
+
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ottla_config::{healing, topic_keys};
 use ottla_metadata::image::MoveThrottle;
-use ottla_metadata::{
-    BrokerId, ConfigResource, MetadataImage, PartitionImage, PartitionIndex, TopicId,
-};
+use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, PartitionImage};
 use ottla_platform::sync::Mutex;
 use ottla_storage::pace::TokenBucket;
 use ottla_storage::time::MonoMillis;
+
+use crate::ReplicaKey;
+pub use backlog::Backlog;
 
 /// An idle throttle saves up its unused bandwidth for a later burst, but at most this much time's
 /// worth.
@@ -51,6 +57,16 @@ impl Side {
     }
 }
 
+/// Which bytes of a throttled replica count towards the rate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Charge {
+    Everything,
+    Backlog,
+}
+
+/// A new replica, as its partition and its broker.
+pub type CopyKey = (ReplicaKey, BrokerId);
+
 /// A limit on bytes per second, enforced by a token bucket.
 #[derive(Debug)]
 pub struct Throttle {
@@ -58,6 +74,9 @@ pub struct Throttle {
     rate: AtomicU64,
     covers_all_moves: AtomicBool,
     bucket: Mutex<TokenBucket>,
+    /// The copies that this broker sends as a leader. They outlast the followers' fetch sessions,
+    /// which a paused partition leaves.
+    backlogs: Mutex<BTreeMap<CopyKey, Backlog>>,
     paces_healing: AtomicBool,
     healing_bucket: Mutex<TokenBucket>,
     urgent_bucket: Mutex<TokenBucket>,
@@ -71,6 +90,7 @@ impl Default for Throttle {
             rate: AtomicU64::new(u64::MAX),
             covers_all_moves: AtomicBool::new(false),
             bucket: bucket(BURST_WINDOW),
+            backlogs: Mutex::default(),
             paces_healing: AtomicBool::new(false),
             healing_bucket: bucket(HEALING_BURST_WINDOW),
             urgent_bucket: bucket(HEALING_BURST_WINDOW),
@@ -115,6 +135,31 @@ impl Throttle {
         }
     }
 
+    /// Works on the backlog of a copy whose leader has `written` this many bytes.
+    pub fn with_backlog<T>(
+        &self,
+        copy: CopyKey,
+        written: u64,
+        work: impl FnOnce(&mut Backlog) -> T,
+    ) -> T {
+        let mut backlogs = self.backlogs.lock();
+        work(
+            backlogs
+                .entry(copy)
+                .or_insert_with(|| Backlog::new(written)),
+        )
+    }
+
+    /// Forgets the copies that the leader `me` no longer sends.
+    pub fn forget_ended_copies(&self, image: &MetadataImage, me: BrokerId) {
+        self.backlogs.lock().retain(|(key, follower), _| {
+            let topic = image.topics().by_id(key.topic);
+            let partition = topic.and_then(|it| it.partition(key.partition));
+            partition
+                .is_some_and(|it| it.leader == Some(me) && it.adding_replicas.contains(follower))
+        });
+    }
+
     /// Sets whether the throttle also applies to reassignments whose replicas are not listed in
     /// `*.replication.throttled.replicas`.
     pub fn cover_all_moves(&self, covers: bool) {
@@ -157,51 +202,53 @@ impl Throttle {
         }
     }
 
-    /// Whether replicating the partition to `follower` is throttled on this broker, `me`. `side`
-    /// says whether this broker is the leader or the follower.
-    pub fn covers(
+    /// How replicating the partition to `follower` is throttled on this broker, `me`, if at all.
+    /// `side` says whether this broker is the leader or the follower.
+    pub fn charge_for(
         &self,
         image: &MetadataImage,
-        (topic, partition): (TopicId, PartitionIndex),
+        key: ReplicaKey,
         (side, me, follower): (Side, BrokerId, BrokerId),
-    ) -> bool {
-        let known = image
-            .topics()
-            .by_id(topic)
-            .and_then(|topic| topic.partition(partition));
-        let Some(known) = known.filter(|known| !known.isr.contains(&follower)) else {
-            return false;
-        };
-        let is_new = known.adding_replicas.contains(&follower);
+    ) -> Option<Charge> {
+        let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
+        if partition.isr.contains(&follower) {
+            return None;
+        }
+        let is_new = partition.adding_replicas.contains(&follower);
         if is_new && self.covers_all_moves.load(Ordering::Relaxed) {
-            return true;
+            return Some(Charge::Backlog);
         }
         let setting = side.throttled_replicas_setting();
-        let Some(list) = image
-            .topic_overrides(topic)
-            .and_then(|set| set.get(setting))
-        else {
-            return false;
-        };
-        let of_moves = image.move_throttle(&ConfigResource::Topic(topic), setting);
-        let entry = format!("{}:{}", partition.get(), me.get());
-        list_covers(list, of_moves, &entry, is_new)
+        let list = image.topic_overrides(key.topic)?.get(setting)?;
+        let of_moves = image.move_throttle(&ConfigResource::Topic(key.topic), setting);
+        let entry = format!("{}:{}", key.partition.get(), me.get());
+        charge_by_list(list, of_moves, &entry, is_new)
     }
 }
 
-/// Whether a topic's `list` of throttled replicas applies to `entry`, which is `partition:broker`.
-/// What moves have put into the list counts only if the follower is a new replica.
+/// How a topic's `list` of throttled replicas applies to `entry`, which is `partition:broker`. What
+/// moves have put into the list counts only if the follower is a new replica.
 ///
 /// This runs for each lagging partition of a fetch, where [`MoveThrottle::undone`] costs too much.
-fn list_covers(list: &str, of_moves: Option<&MoveThrottle>, entry: &str, is_new: bool) -> bool {
+fn charge_by_list(
+    list: &str,
+    of_moves: Option<&MoveThrottle>,
+    entry: &str,
+    is_new: bool,
+) -> Option<Charge> {
     let is_match = |item: &str| item == "*" || item == entry;
     let mut matches = list.split(',').filter(|item| is_match(item));
-    let Some(moves) = of_moves.filter(|_| !is_new) else {
-        return matches.next().is_some();
+    let Some(moves) = of_moves else {
+        return matches.next().map(|_| Charge::Everything);
     };
+    if is_new && moves.value.split(',').any(is_match) {
+        return matches.next().map(|_| Charge::Backlog);
+    }
     let mut previous = moves.previous.iter().flat_map(|list| list.split(','));
     let was_covered = previous.any(is_match);
-    matches.any(|item| was_covered || moves.value.split(',').all(|set| set != item))
+    let is_covered =
+        matches.any(|item| was_covered || moves.value.split(',').all(|set| set != item));
+    is_covered.then_some(Charge::Everything)
 }
 
 #[cfg(test)]
@@ -213,30 +260,31 @@ mod tests {
     }
 
     #[test]
-    fn the_entries_of_moves_cover_only_new_replicas() {
-        // The list before the moves, as they set it, and now; whether an old and a new replica are
-        // throttled.
+    fn the_entries_of_moves_cover_only_the_backlog_of_new_replicas() {
+        let (all, backlog) = (Some(Charge::Everything), Some(Charge::Backlog));
+        // The list before the moves, as they set it, and now; what an old and a new replica are
+        // charged.
         for (previous, value, list, expected) in [
-            (None, None, "*", [true, true]),
-            (None, None, "0:2,0:1", [true, true]),
-            (None, None, "0:11", [false, false]),
-            (None, Some("*"), "*", [false, true]),
-            (None, Some("0:1"), "0:1", [false, true]),
-            (None, Some("0:2"), "0:2", [false, false]),
-            (Some("*"), Some("*"), "*", [true, true]),
-            (Some("0:1"), Some("*"), "*", [true, true]),
-            (Some("0:2"), Some("*"), "*", [false, true]),
-            (None, Some("0:2"), "0:2,0:1", [true, true]),
-            (None, Some("0:1"), "0:2,0:1", [false, true]),
-            (None, Some("*"), "0:1", [true, true]),
-            (Some("0:1"), Some("0:1,0:2"), "0:2", [false, false]),
+            (None, None, "*", [all, all]),
+            (None, None, "0:2,0:1", [all, all]),
+            (None, None, "0:11", [None, None]),
+            (None, Some("*"), "*", [None, backlog]),
+            (None, Some("0:1"), "0:1", [None, backlog]),
+            (None, Some("0:2"), "0:2", [None, None]),
+            (Some("*"), Some("*"), "*", [all, backlog]),
+            (Some("0:1"), Some("*"), "*", [all, backlog]),
+            (Some("0:2"), Some("*"), "*", [None, backlog]),
+            (None, Some("0:2"), "0:2,0:1", [all, all]),
+            (None, Some("0:1"), "0:2,0:1", [None, backlog]),
+            (None, Some("*"), "0:1", [all, backlog]),
+            (Some("0:1"), Some("0:1,0:2"), "0:2", [None, None]),
         ] {
             let of_moves = value.map(|value: &str| MoveThrottle {
                 previous: previous.map(str::to_owned),
                 value: value.to_owned(),
             });
-            let covers = |is_new| list_covers(list, of_moves.as_ref(), "0:1", is_new);
-            assert_eq!([false, true].map(covers), expected, "{list} {of_moves:?}");
+            let charge = |is_new| charge_by_list(list, of_moves.as_ref(), "0:1", is_new);
+            assert_eq!([false, true].map(charge), expected, "{list} {of_moves:?}");
         }
     }
 

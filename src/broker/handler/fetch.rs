@@ -51,6 +51,7 @@ mod park;
 pub mod read;
 mod steps;
 mod targets;
+mod throttled;
 
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;

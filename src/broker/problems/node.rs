@@ -85,6 +85,34 @@ fn stray_logs_problem(broker: &Broker, image: &MetadataImage, dir: &LogDir) -> O
     Some(problem)
 }
 
+pub(super) fn falling_behind_problem(broker: &Broker, image: &MetadataImage) -> Option<Problem> {
+    let load = image.topics().load(broker.id);
+    if load.replicas == load.settled {
+        return None;
+    }
+    let mut names = Vec::new();
+    for topic in image.topics().iter() {
+        for (index, partition) in topic.partitions() {
+            if partition.adding_replicas.contains(&broker.id)
+                && !partition.isr.contains(&broker.id)
+                && broker
+                    .replicas
+                    .find(topic.id(), index)
+                    .is_some_and(|it| it.is_falling_behind())
+            {
+                names.push(format!("{}-{index}", topic.name()));
+            }
+        }
+    }
+    let message = format!(
+        "new replicas on broker {} that fall behind their producers, so that their moves do not end: {}",
+        broker.id,
+        names.len()
+    );
+    (!names.is_empty())
+        .then(|| Problem::new(Code::MoveFallsBehind, message).affecting("partition", names))
+}
+
 pub(super) fn log_recovery_problem(broker: &Broker) -> Option<Problem> {
     let count = broker.replicas.recovering_count();
     let message = format!("logs that are still being checked after a crash: {count}");

@@ -230,6 +230,8 @@ impl View {
         let mut hanging = Vec::from_iter(self.reported.hanging());
         hanging.retain(|id| self.brokers.iter().any(|it| it.id == *id && !it.fenced));
         let advice = self.advice_on_elections(&hanging);
+        let mut codes = listing.problems.iter().map(Problem::known_code);
+        let falls_behind = codes.any(|it| it == Some(Code::MoveFallsBehind));
         for (position, problem) in listing.problems.iter_mut().enumerate() {
             if has_enough && problem.known_code() == Some(Code::BrokerDown) {
                 problem.severity = Severity::Warning;
@@ -243,6 +245,10 @@ impl View {
                 Some(Code::PartitionLeaderless) if !advice.is_empty() => {
                     problem.cure = advice.join("; ");
                     missing.extend_from_slice(&advice);
+                }
+                // The usual cure is to wait.
+                Some(Code::MoveUnfinished | Code::HealingPending) if falls_behind => {
+                    Code::MoveFallsBehind.cure().clone_into(&mut problem.cure);
                 }
                 // The usual cure is a restart.
                 Some(Code::ReplicaOffline) if !hanging.is_empty() => {

@@ -3,14 +3,12 @@
 //! The last such answer counts too, or partitions that fit into one answer would copy at any speed.
 //! Its pause delays the fetch with which the copy joins the ISR.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use ottla_replica::ReplicaKey;
-use ottla_storage::Offset;
 use ottla_storage::time::MonoMillis;
 
-use super::{Backlog, Limit, PartitionData, Partitions, records_of};
+use super::{Appended, Limit, Partitions};
 
 /// A longer pause is taken in steps, so that it notices a new rate.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -22,38 +20,32 @@ impl Limit<'_> {
         self.partition(key).is_some_and(|it| {
             self.throttle.paces(self.image, it, self.me)
                 || (was_paced && !it.isr.contains(&self.me))
-        }) && !self.covers(key)
+        }) && self.charge_for(key).is_none()
     }
 }
 
 impl Partitions {
-    /// Charges an answer with these `offsets` to the rate of healing, if that applies.
+    /// Charges the `backlog` among the appended bytes to the rate of healing, if that applies.
     pub(super) fn pace(
         &mut self,
         now: MonoMillis,
         limit: Limit<'_>,
-        (key, data): (ReplicaKey, &PartitionData<'_>),
-        offsets: Range<Offset>,
+        key: ReplicaKey,
+        (appended, backlog): (Appended, u64),
     ) {
-        let known = self.healing.remove(&key);
+        let was_paced = self.healing.remove(&key);
         let Some(followed) = self.all.get_mut(&key) else {
             return;
         };
-        if followed.has_fetched_backlog
-            || offsets.start.get() >= data.high_watermark
-            || !limit.paces(key, known.is_some())
-        {
+        if followed.has_fetched_backlog || !appended.has_committed || !limit.paces(key, was_paced) {
             return;
         }
-        let mut backlog = known.unwrap_or_else(|| Backlog::new(data.high_watermark));
-        let count = offsets.end.get().abs_diff(offsets.start.get());
-        let bytes = backlog.share_of(data.high_watermark, count, records_of(data).len() as u64);
-        followed.has_fetched_backlog = offsets.end.get() >= data.high_watermark;
+        followed.has_fetched_backlog = appended.lag == 0;
         if !followed.has_fetched_backlog {
-            self.healing.insert(key, backlog);
+            self.healing.insert(key);
         }
-        if bytes > 0 {
-            self.pay(now, limit, key, bytes);
+        if backlog > 0 {
+            self.pay(now, limit, key, backlog);
         }
     }
 

@@ -387,6 +387,17 @@ codes! {
             "mount the disk or list its directory in --data again, and restart the node; if the disk is lost for good, give up \
              its records with `ottla partition elect`";
     }
+    Warning {
+        /// Automatic balancing withholds replicas from a broker, because its settings would delete
+        /// records, fail clients or crowd a rack. The message names the setting.
+        BalancingBlocked "balancing-blocked"
+            "give the broker the setting that the others have, and restart it; see docs/moving.md";
+        /// A new replica copies more slowly than producers write to its partition, so its move or
+        /// repair does not end.
+        MoveFallsBehind "move-falls-behind"
+            "raise the throttle with `ottla reassign throttle`, and check the network and the disks of the broker and its \
+             leaders; otherwise slow the producers, or end the move with `ottla reassign cancel`";
+    }
 }
 
 impl Code {

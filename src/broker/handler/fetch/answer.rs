@@ -188,7 +188,7 @@ impl<'a> ResponseParts<'a> {
 fn record_traffic(target: &PartitionToRead, read: &PartitionRead, is_follower: bool) {
     let bytes = read.range.as_ref().map_or(0, FileRange::len);
     if let Some(throttle) = &target.throttle {
-        throttle.passed(clock::mono(), bytes);
+        throttle.note_sent(bytes);
     }
     let Ok(replica) = &target.replica else { return };
     let traffic = replica.traffic();

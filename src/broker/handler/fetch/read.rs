@@ -15,7 +15,6 @@ use ottla_replica::view::{Followed, Led, View};
 use ottla_storage::epoch_cache::EpochEnd;
 use ottla_storage::index::AbortedTransaction;
 use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadError, ReadLimits};
-use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::fetch::EpochEndOffset;
 
@@ -369,9 +368,9 @@ pub(super) fn read_partition(
             }
             // Do not throttle a read that reaches the log end. The follower may then join the ISR,
             // and throttling an ISR member would delay `acks=all` producers.
-            let is_far_behind = read.range.as_ref().is_some_and(FileRange::has_more);
-            let throttle = target.throttle.as_ref().filter(|_| is_far_behind);
-            if throttle.is_some_and(|throttle| throttle.closed_for(clock::mono()).is_some()) {
+            let far_behind = read.range.as_ref().filter(|range| range.has_more());
+            let throttled = target.throttle.as_ref().zip(far_behind);
+            if throttled.is_some_and(|(throttle, range)| throttle.holds_back(range.len())) {
                 (read.range, read.sent) = (None, None);
             }
             read

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use ottla_metadata::feature::Feature;
-use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId, TopicImage};
+use ottla_metadata::{BrokerId, MetadataImage, TopicId, TopicImage};
 use ottla_replica::Replica;
-use ottla_replica::throttle::{Side, Throttle};
 use ottla_telemetry::clock;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 
+use super::throttled::Throttled;
 use super::{AdmittedFetch, Follower};
 use crate::authorize::{Operation, find_allowed_topic};
 use crate::context::Context;
@@ -39,7 +39,7 @@ pub(super) struct PartitionToRead {
     /// The leader to which a consumer with a rack should return if this broker refuses it.
     pub(super) fallback: Option<BrokerId>,
     /// The replication throttle that applies to this follower and partition, if any.
-    pub(super) throttle: Option<Arc<Throttle>>,
+    pub(super) throttle: Option<Box<Throttled>>,
 }
 
 impl AdmittedFetch {
@@ -149,11 +149,15 @@ impl AdmittedFetch {
                 (Ok(replica), Ok(_)) => Ok(replica),
             };
             let topic = topic.ok().map(|topic| topic.id());
-            let throttle = Some(&cx.broker.leader_throttle).filter(|throttle| {
-                throttle.is_set() && is_throttled(cx, image, topic, key.partition, follower)
-            });
+            let throttle = replica
+                .as_ref()
+                .ok()
+                .zip(follower)
+                .and_then(|(replica, follower)| {
+                    Throttled::find(&cx.broker, image, replica, follower.id)
+                });
             PartitionToRead {
-                throttle: throttle.cloned(),
+                throttle,
                 is_eligible: standing.unwrap_or(false),
                 place,
                 key: key.clone(),
@@ -185,21 +189,6 @@ fn find_fallback(
 ) -> Option<BrokerId> {
     let (leader, leader_epoch) = partitions::leader_hint(cx, image, topic, partition)?;
     (ask.current_leader_epoch < 0 || ask.current_leader_epoch == leader_epoch).then_some(leader)
-}
-
-fn is_throttled(
-    cx: &Context,
-    image: &MetadataImage,
-    topic: Option<TopicId>,
-    partition: i32,
-    follower: Option<Follower>,
-) -> bool {
-    let partition = topic.zip(PartitionIndex::from_wire(partition));
-    let is_it = |(partition, follower): (_, Follower)| {
-        let side = (Side::Leader, cx.broker.id, follower.id);
-        cx.broker.leader_throttle.covers(image, partition, side)
-    };
-    partition.zip(follower).is_some_and(is_it)
 }
 
 /// Validates a follower's fetch of one partition, and returns whether the follower may be in the
