@@ -10,11 +10,12 @@
 //!   more than its share of a topic.
 //! - Last, preferred leaders are spread by the order of the replicas, which copies nothing: those
 //!   of each topic, and then all.
-//! - Only the first step can put a partition into fewer racks, and no step puts a copy where it
-//!   does not fit.
+//! - Only the first step can put a partition into fewer racks or onto a broker with a
+//!   [flaw](flaws), and no step puts a copy where it does not fit.
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
+pub mod flaws;
 mod leaders;
 mod load;
 mod purpose;
@@ -24,10 +25,12 @@ pub mod survival;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ottla_metadata::BrokerId;
 
-use load::Loads;
+pub use flaws::{Flaw, Needs, Terms};
+use load::{Loads, Motive};
 pub use purpose::Standing;
 use space::Fill;
 pub use space::Space;
@@ -41,6 +44,8 @@ pub struct Place {
     pub room: Room,
     /// What its disks can take.
     pub space: Space,
+    /// What its settings do to a topic.
+    pub terms: Terms,
 }
 
 /// What a broker may have of the replicas.
@@ -51,6 +56,9 @@ pub enum Room {
     Open,
     /// It keeps what it has, and takes no more: it is cordoned or long gone, for example.
     Closed,
+    /// It keeps what it has, and takes only replicas that must move. Healing would not replace them
+    /// during its maintenance.
+    Drained,
     /// It has to give all of them up.
     Leaving,
     /// Like `Closed`, but it is down and expected back, so a partition that needs its rack waits.
@@ -64,6 +72,8 @@ pub struct Movable {
     pub topic: usize,
     /// Its replicas, the preferred leader first.
     pub replicas: Vec<BrokerId>,
+    /// The replicas that it had before the move that is under way, if any.
+    pub origin: Option<Vec<BrokerId>>,
     /// The size of its log.
     pub bytes: u64,
     /// How many replicas it should have.
@@ -72,6 +82,8 @@ pub struct Movable {
     pub out_of_sync: Vec<BrokerId>,
     /// The brokers that cannot hold this partition. Those among its replicas are replaced.
     pub unusable: Vec<BrokerId>,
+    /// What its topic needs of a broker.
+    pub needs: Arc<Needs>,
 }
 
 /// Other replicas for one partition.
@@ -119,6 +131,8 @@ pub enum Hindrance {
     NoSpace,
     /// Every broker that could take a replica would crowd a rack.
     FewerRacks,
+    /// The brokers that could take a replica have flaws, such as this one.
+    Flawed(BrokerId, Flaw),
 }
 
 /// The moves that are possible, in the order of the partitions.
@@ -163,7 +177,7 @@ pub fn draft_first(
     extent: Extent,
     count_max: usize,
 ) -> Draft {
-    let mut loads = Loads::new(places, partitions, Fill::Whole);
+    let mut loads = Loads::new(places, partitions, Motive::Needed);
     loads.moves_left = count_max;
     let mut held = BTreeMap::new();
     for (position, partition) in partitions.iter().enumerate() {
@@ -173,7 +187,7 @@ pub fn draft_first(
     }
     if extent != Extent::Needed {
         let mut staying = places.values().filter(|it| it.room != Room::Leaving);
-        loads.fill = Fill::for_balancing(staying.clone().map(|it| &it.space));
+        loads.set_motive(Motive::Balancing);
         // While racks are being added, a broker without one may be in any of them.
         if extent == Extent::Even && staying.all(|it| it.rack.is_some()) {
             for position in 0..partitions.len() {
@@ -182,13 +196,26 @@ pub fn draft_first(
         }
         while loads.even_out_counts() || loads.even_out_bytes() {}
     }
+    // Leaders that were spread over a part of the new replicas would change again with the next part.
+    let is_last = loads.moves_left > 0;
     let mut wanted = loads.into_replicas();
-    if extent != Extent::Needed {
+    if extent != Extent::Needed && is_last {
         let topics: Vec<_> = partitions.iter().map(|one| one.topic).collect();
         leaders::spread(places, &topics, &mut wanted);
     }
     let moves = moves_to(partitions, wanted);
     Draft { moves, held }
+}
+
+/// The flaws that keep balancing from filling brokers that have fewer replicas than others.
+pub fn flaws_against_balancing(
+    places: &BTreeMap<BrokerId, Place>,
+    partitions: &[Movable],
+) -> Vec<(BrokerId, Flaw)> {
+    let loads = Loads::new(places, partitions, Motive::Balancing);
+    let brokers = loads.open_brokers().into_iter();
+    let flaws = brokers.flat_map(|id| loads.flaws_against_filling(id).map(move |it| (id, it)));
+    flaws.collect()
 }
 
 /// The repairs that run, and the partitions that cannot wait for them.
@@ -238,7 +265,7 @@ pub fn heal_beside(
     partitions: &[Movable],
     mut repairs: Repairs,
 ) -> Draft {
-    let mut loads = Loads::new(places, partitions, Fill::Healing);
+    let mut loads = Loads::new(places, partitions, Motive::Healing);
     let mut by_need: Vec<_> = partitions.iter().enumerate().collect();
     by_need.retain(|(_, it)| !it.unusable.is_empty());
     by_need.sort_by_key(|(position, it)| {

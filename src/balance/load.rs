@@ -3,6 +3,7 @@
 mod bytes;
 mod counts;
 mod needed;
+mod objections;
 mod shares;
 mod topics;
 
@@ -12,8 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_metadata::BrokerId;
 
-use super::{Fill, Movable, Place, Room};
+use super::{Fill, Movable, Place, Room, Terms};
+pub(crate) use objections::Motive;
 use topics::TopicLoads;
+
+/// More would make the size of a log matter too little in the choice of a replica.
+const LEADERS_PASSED_MAX: usize = 3;
 
 /// The replicas of one broker.
 #[derive(Debug, Default)]
@@ -35,7 +40,9 @@ pub(super) struct Loads<'a> {
     by_broker: BTreeMap<BrokerId, Load>,
     /// The same replicas by topic. An even cluster does not need them, so they are counted late.
     topics: OnceCell<TopicLoads>,
-    pub(super) fill: Fill,
+    motive: Motive,
+    fill: Fill,
+    terms_differ: bool,
     /// How many more replicas may move for the sake of racks or an even load.
     pub(super) moves_left: usize,
 }
@@ -44,7 +51,7 @@ impl<'a> Loads<'a> {
     pub(super) fn new(
         places: &'a BTreeMap<BrokerId, Place>,
         partitions: &'a [Movable],
-        fill: Fill,
+        motive: Motive,
     ) -> Self {
         let mut by_broker: BTreeMap<BrokerId, Load> = BTreeMap::new();
         for id in places.keys() {
@@ -60,15 +67,31 @@ impl<'a> Loads<'a> {
         let replicas = partitions
             .iter()
             .map(|partition| partition.replicas.clone());
-        Self {
+        let mut loads = Self {
             places,
             partitions,
             replicas: replicas.collect(),
             by_broker,
             topics: OnceCell::new(),
-            fill,
+            motive,
+            fill: Fill::Whole,
+            terms_differ: Terms::differ(places.values().map(|it| it.terms)),
             moves_left: usize::MAX,
-        }
+        };
+        loads.set_motive(motive);
+        loads
+    }
+
+    pub(super) fn set_motive(&mut self, motive: Motive) {
+        self.motive = motive;
+        self.fill = match motive {
+            Motive::Needed => Fill::Whole,
+            Motive::Healing => Fill::Healing,
+            Motive::Balancing => {
+                let staying = self.places.values().filter(|it| it.room != Room::Leaving);
+                Fill::for_balancing(staying.map(|it| &it.space))
+            }
+        };
     }
 
     pub(super) fn into_replicas(self) -> Vec<Vec<BrokerId>> {
@@ -80,7 +103,7 @@ impl<'a> Loads<'a> {
         place.is_some_and(|place| place.room == Room::Open)
     }
 
-    fn open_brokers(&self) -> Vec<BrokerId> {
+    pub(super) fn open_brokers(&self) -> Vec<BrokerId> {
         let brokers = self.places.keys().copied();
         brokers.filter(|id| self.is_open(*id)).collect()
     }
@@ -155,30 +178,31 @@ impl<'a> Loads<'a> {
         found.is_some_and(|(place, load)| place.space.fits(bytes, load.copied_bytes, fill))
     }
 
-    /// The brokers that could take another replica of a partition if they had the space.
+    /// The brokers that could take another replica of a partition, apart from their space, racks
+    /// and settings.
     fn candidates(&self, position: usize) -> impl Iterator<Item = BrokerId> {
-        self.places.keys().copied().filter(move |id| {
-            self.is_open(*id)
-                && !self.has_replica(position, *id)
-                && !self.is_unusable(position, *id)
-        })
+        let brokers = self.places.keys().copied();
+        brokers.filter(move |id| self.is_available(position, *id))
     }
 
-    /// The candidate for another replica: with enough space, in a rack that has none of the
-    /// partition, with the fewest replicas and bytes.
+    /// The best of the candidates against which there is no objection: without a flaw, in a rack that
+    /// has none of the partition, with the fewest replicas and bytes.
     fn best_broker(
         &self,
         position: usize,
         candidates: impl Iterator<Item = BrokerId>,
         instead_of: Option<BrokerId>,
     ) -> Option<BrokerId> {
-        let roomy = candidates.filter(|id| self.fits(position, *id));
-        roomy.min_by_key(|id| {
+        let allowed = candidates.filter(|id| self.objection(position, instead_of, *id).is_none());
+        allowed.min_by_key(|id| {
+            let dislike = self.dislike(position, instead_of, *id);
             let neighbours = self.rack_neighbours(position, *id, instead_of);
             let may_fill_a_disk = !self.fits_within(position, *id, Fill::Balancing(100));
             (
+                dislike.is_last_resort,
                 neighbours,
                 may_fill_a_disk,
+                dislike.is_second_choice,
                 self.count(*id),
                 self.bytes(*id),
                 *id,
@@ -224,13 +248,25 @@ impl<'a> Loads<'a> {
         nearest.find(|position| self.can_move(*position, from, to))
     }
 
-    /// Whether a replica can go from one broker to the other: it fits, and its partition is in as
-    /// many racks then.
+    /// Like [`Self::nearest_in_topic`], but passes over a few partitions that `from` leads. Which
+    /// leaders have to change shows only once the replicas are in place.
+    fn nearest_follower(
+        &self,
+        topic: usize,
+        from: BrokerId,
+        to: BrokerId,
+        bytes: u64,
+    ) -> Option<usize> {
+        let nearest = self.topics().by_nearness(topic, from, bytes);
+        let mut movable = nearest.filter(|position| self.can_move(*position, from, to));
+        let first = movable.next()?;
+        let mut few = std::iter::once(first).chain(movable.take(LEADERS_PASSED_MAX));
+        few.find(|position| self.replicas_of(*position).first() != Some(&from))
+            .or(Some(first))
+    }
+
     fn can_move(&self, position: usize, from: BrokerId, to: BrokerId) -> bool {
-        !self.has_replica(position, to)
-            && self.crowding(position, from, to).is_le()
-            && !self.is_unusable(position, to)
-            && self.fits(position, to)
+        self.objection(position, Some(from), to).is_none()
     }
 
     fn size(&self, position: usize) -> u64 {

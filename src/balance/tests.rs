@@ -5,6 +5,8 @@ use proptest::prelude::*;
 
 use super::*;
 
+mod flaws;
+mod growth;
 mod racks;
 
 pub(crate) fn ids(raw: &[i32]) -> Vec<BrokerId> {
@@ -33,6 +35,8 @@ fn partition(replicas: &[i32], bytes: u64) -> Movable {
         factor: replicas.len(),
         out_of_sync: Vec::new(),
         unusable: Vec::new(),
+        needs: Arc::default(),
+        origin: None,
     }
 }
 
@@ -327,6 +331,8 @@ fn a_large_log_is_not_copied_for_a_small_gain() {
         [(1, 100 << 30), (1, 11 << 20), (2, 12 << 20), (2, 10 << 20)].map(|(on, bytes)| Movable {
             out_of_sync: Vec::new(),
             unusable: Vec::new(),
+            needs: Arc::default(),
+            origin: None,
             topic: 0,
             replicas: vec![id(on)],
             bytes,

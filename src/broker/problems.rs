@@ -67,6 +67,10 @@ impl Broker {
             if is_controller {
                 derived.extend(cluster::metadata_problems(&image));
                 derived.extend(survival::problems(&self.config.values, &image, &voters));
+                derived.extend(ottla_controller::balancing_problems(
+                    &self.config.values,
+                    &image,
+                ));
                 derived.extend(registry::schema_validation_problem(self, &image));
                 derived.extend(settings::cluster_setting_problems(self, &image, |_| true));
             }
@@ -83,6 +87,7 @@ impl Broker {
         found.extend(node::logs_in_doubt_problem(self, &image));
         found.extend(node::replica_problems(self));
         found.extend(node::stalled_writes_problem(self));
+        found.extend(node::falling_behind_problem(self, &image));
         found.extend(cleanup::blocked_cleanup_problems(self, &image));
         found.extend(node::certificate_and_descriptor_problems(self));
         found.extend(self.replicas.counters().holdings.problems());

@@ -1,10 +1,11 @@
 //! Reads and changes the settings of topics, brokers and groups on behalf of other commands.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, bail};
 use ottla_client::Client;
-use ottla_config::{TopicConfig, broker_keys, group_keys, topic_keys};
+use ottla_config::{ConfigSource, Overrides, TopicConfig, broker_keys, group_keys, topic_keys};
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
@@ -89,15 +90,7 @@ pub(super) async fn readable(
     names: &[String],
     keys: &[&str],
 ) -> Result<Readable> {
-    let resources = names.iter().map(|name| DescribeConfigsResource {
-        resource_type: kind as i8,
-        resource_name: name.as_str().into(),
-        configuration_keys: Some(keys.iter().map(|key| (*key).into()).collect()),
-    });
-    let request = DescribeConfigsRequest {
-        resources: resources.collect(),
-        ..DescribeConfigsRequest::default()
-    };
+    let request = request_for(kind, names, keys);
     let answer = client.call_any(&request).await?;
     let results = answer.decode()?.results;
     let forbidden = results.iter().filter(|it| {
@@ -119,6 +112,45 @@ pub(super) async fn readable(
         values: values.collect(),
         forbidden,
     })
+}
+
+/// The values of these settings that topics have themselves. A topic without any is left out, and so
+/// is one whose settings the user may not read.
+pub(super) async fn own_of_topics(
+    client: &mut Client,
+    topics: &[String],
+    keys: &[&str],
+) -> Result<BTreeMap<String, Overrides>> {
+    let request = request_for(Kind::Topic, topics, keys);
+    let answer = client.call_any(&request).await?;
+    let mut own = BTreeMap::<_, Overrides>::new();
+    for result in answer.decode()?.results {
+        for config in result.configs {
+            if config.config_source == ConfigSource::Topic.wire_code()
+                && let Some(value) = config.value
+            {
+                let values = own.entry(result.resource_name.to_string()).or_default();
+                values.insert(config.name.into_owned(), value.into_owned());
+            }
+        }
+    }
+    Ok(own)
+}
+
+fn request_for<'a>(
+    kind: Kind,
+    names: &'a [String],
+    keys: &[&'a str],
+) -> DescribeConfigsRequest<'a> {
+    let resources = names.iter().map(|name| DescribeConfigsResource {
+        resource_type: kind as i8,
+        resource_name: name.as_str().into(),
+        configuration_keys: Some(keys.iter().map(|key| (*key).into()).collect()),
+    });
+    DescribeConfigsRequest {
+        resources: resources.collect(),
+        ..DescribeConfigsRequest::default()
+    }
 }
 
 /// Refuses to remove a setting that neither this release nor the broker knows. `described` are the

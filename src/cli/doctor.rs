@@ -194,9 +194,14 @@ async fn balance(client: &mut Client, metadata: &Metadata, notes: &mut Notes) ->
         let each = underused
             .iter()
             .map(|it| format!("broker {} has {} of {}", it.broker, it.replicas, it.share));
+        let advice = if reassign::is_balancing(client).await? == Some(true) {
+            "automatic balancing fills them while all nodes are up and in sync, as `ottla reassign status` shows"
+        } else {
+            "run `ottla reassign plan --balance --out plan.json` and `ottla reassign apply plan.json --throttle 50MiB`, or \
+             `ottla reassign auto on`"
+        };
         notes.advice.push(format!(
-            "some brokers have less than half of their share of the replicas ({}); run `ottla reassign plan --balance --out \
-             plan.json` and `ottla reassign apply plan.json --throttle 50MiB`, or `ottla reassign auto on` (docs/moving.md)",
+            "some brokers have less than half of their share of the replicas ({}); {advice} (docs/moving.md)",
             listed(each)
         ));
     }

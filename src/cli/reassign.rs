@@ -12,6 +12,7 @@ mod check;
 mod departure;
 mod directories;
 mod factor;
+mod flaws;
 mod layout;
 mod moves;
 mod outcomes;
@@ -33,6 +34,7 @@ use ottla_client::{Client, Metadata};
 use ottla_telemetry::problems::Code;
 
 pub(super) use self::apply::Moving;
+pub(super) use self::auto::is_on as is_balancing;
 pub(super) use self::departure::plan_without;
 pub(super) use self::factor::with_factor;
 pub(super) use self::layout::broker_ids;

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ottla_metadata::feature::Feature;
 use ottla_metadata::{BrokerId, MetadataImage, Overrides, TopicImage};
 
 use crate::describe::{self, ConfigEntry, Synonym};
@@ -19,6 +20,9 @@ use crate::{
 
 /// The setting that turns off sidelining, and the early removal of silent followers from ISRs.
 pub const SIDELINE_ENABLE: &str = broker_keys::BROKER_SIDELINE_ENABLE.name;
+/// The name under which a broker declares whether it has an object store. The store's URL may hold
+/// a secret, so it is not declared.
+pub const HAS_STORE: &str = remote_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name;
 
 /// The nodes that declare their value of a setting.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -136,7 +140,28 @@ pub fn declare(config: &NodeConfig) -> Overrides {
         let items: BTreeSet<_> = value.split(separator).map(str::trim).collect();
         (name.to_owned(), Vec::from_iter(items).join(separator))
     });
-    declared.collect()
+    let has_store = config.remote.url.is_some().to_string();
+    let store = roles.is_broker.then(|| (HAS_STORE.to_owned(), has_store));
+    declared.chain(store).collect()
+}
+
+/// Whether other nodes have declared their settings, but `node` has yet to do so.
+pub fn is_undeclared(image: &MetadataImage, node: BrokerId) -> bool {
+    let mut declared = image.declared_settings().peekable();
+    image.supports(Feature::Checkups)
+        && declared.peek().is_some()
+        && declared.all(|(other, _)| other != node)
+}
+
+/// A broker's values of the settings that decide what becomes of a replica there.
+pub fn replica_settings(image: &MetadataImage, broker: BrokerId) -> Overrides {
+    let deleting = deleting_defaults().map(|(name, _)| name);
+    let names = deleting.chain([broker_keys::MESSAGE_MAX_BYTES.name, HAS_STORE]);
+    let found = names.filter_map(|name| {
+        let (_, value) = values(image, name).find(|(node, _)| *node == broker)?;
+        Some((name.to_owned(), value.to_owned()))
+    });
+    found.collect()
 }
 
 /// The value of a setting on each node that has declared it, including dynamic values.
@@ -268,7 +293,7 @@ impl Holders {
 
 /// The broker settings that delete data and are defaults for topics, each with the name of its
 /// topic setting.
-fn deleting_defaults() -> impl Iterator<Item = (&'static str, &'static str)> {
+pub fn deleting_defaults() -> impl Iterator<Item = (&'static str, &'static str)> {
     let deleting = SETTINGS.iter().filter(|(.., it)| *it != Safest::Own);
     deleting.filter_map(|(name, ..)| Some((*name, topic_key(name)?.key.name)))
 }

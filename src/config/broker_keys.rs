@@ -84,7 +84,7 @@ keys! {
         .doc("How often a broker sends a heartbeat to the controller.");
     pub(crate) BROKER_ID = key("broker.id", Kind::Int).default("-1")
         .doc("The old name of node.id. If both are set, node.id takes precedence.");
-    pub(crate) BROKER_RACK = key("broker.rack", Kind::String)
+    pub BROKER_RACK = key("broker.rack", Kind::String)
         .doc("The failure domain of this broker: replicas of a partition are spread over racks.");
     pub BROKER_SESSION_TIMEOUT_MS = key("broker.session.timeout.ms", Kind::Int).default("9000")
         .doc("The controller fences a broker that sends no heartbeat for this long. Unless you set it, a broker that no node can \
@@ -346,7 +346,7 @@ keys! {
     pub(crate) MAX_REQUEST_PARTITION_SIZE_LIMIT = key("max.request.partition.size.limit", Kind::Int)
         .default("2000").valid(Valid::AtLeast(1))
         .doc("The maximum number of partitions in one DescribeTopicPartitions response.");
-    pub(crate) MESSAGE_MAX_BYTES = key("message.max.bytes", Kind::Int).default("1048588").valid(Valid::AtLeast(0)).dynamic()
+    pub MESSAGE_MAX_BYTES = key("message.max.bytes", Kind::Int).default("1048588").valid(Valid::AtLeast(0)).dynamic()
         .doc("Default of the topic config max.message.bytes.");
     pub(crate) METADATA_LOG_DIR = key("metadata.log.dir", Kind::String)
         .doc("The directory of the metadata quorum's log. The default is the first data directory.");

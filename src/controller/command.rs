@@ -123,17 +123,14 @@ pub enum Command {
     /// Give a broker back the leadership of the partitions for which it is the preferred leader.
     /// The controller issues this command itself.
     ReturnLeaders(BrokerId),
-    /// Remove the replication throttles of reassignments that have ended. The controller issues
-    /// this command itself.
-    EndThrottles,
+    /// Remove the replication throttles of reassignments that have ended, unless automatic moves
+    /// that are due in this survey need them. The controller issues this command itself.
+    EndThrottles(std::sync::Arc<crate::survey::Survey>),
     /// Start the automatic reassignments that are due: of decommissions, healing and balancing.
     MoveReplicas(std::sync::Arc<crate::survey::Survey>),
     /// Add replicas to growing internal topics, and elect preferred leaders. The controller issues
     /// this command itself.
     BalanceLeaders,
-    /// Like `EndThrottles`, but also keep the rates for the repairs that are due in this survey. The
-    /// controller issues this command itself.
-    EndThrottlesBeside(std::sync::Arc<crate::survey::Survey>),
 }
 
 impl Command {
@@ -165,8 +162,7 @@ impl Command {
             | Self::MoveReplicas(_)
             | Self::BalanceLeaders
             | Self::ReturnLeaders(_)
-            | Self::EndThrottles
-            | Self::EndThrottlesBeside(_)
+            | Self::EndThrottles(_)
             | Self::UpdateFeatures(_)
             | Self::CreateAcls(_)
             | Self::DeleteAcls(_)

@@ -324,11 +324,7 @@ pub fn decide(
             elections::elect_broker_as_preferred_leader(settings, image, *broker)
                 .map(|()| Outcome::Balance)
         }
-        Command::EndThrottles => Decision::last_step(
-            throttles::unneeded_throttle_removals(settings, image, &Survey::default()),
-            Outcome::Balance,
-        ),
-        Command::EndThrottlesBeside(survey) => Decision::last_step(
+        Command::EndThrottles(survey) => Decision::last_step(
             throttles::unneeded_throttle_removals(settings, image, survey),
             Outcome::Balance,
         ),

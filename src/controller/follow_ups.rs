@@ -96,13 +96,9 @@ impl DelayedCommandTimers {
         let brokers = self.return_leaders_at.extract_if(.., |_, at| *at <= now);
         let mut due: Vec<_> = brokers.map(|(id, _)| Command::ReturnLeaders(id)).collect();
         if self.end_throttles_at.take_if(|at| *at <= now).is_some() {
-            if survey.overdue().next().is_none() {
-                due.push(Command::EndThrottles);
-            } else {
-                due.push(Command::EndThrottlesBeside(survey.clone()));
-                // A repair can become blocked without a change of the metadata.
-                self.schedule_throttle_removal(now, image);
-            }
+            due.push(Command::EndThrottles(survey.clone()));
+            // An automatic move can become blocked without a change of the metadata.
+            self.schedule_throttle_removal(now, image);
         }
         due
     }

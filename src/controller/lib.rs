@@ -34,5 +34,6 @@ pub use driver::{Driver, Quorum, QuorumError, QuorumView, RaftQuorum, RaftView};
 pub use handle::{ControllerError, ControllerHandle, queues};
 pub use inquiry::{Inquiry, PartitionKey};
 pub use machine::MetadataMachine;
+pub use outlook::balancing_problems;
 pub use probe::Prober;
 pub use sessions::Sessions;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_balance::Hindrance;
+use ottla_balance::{Hindrance, Terms, flaws_against_balancing};
 use ottla_config::StaticConfig;
 use ottla_config::healing::{RATE_DEFAULT, lowest_rate};
 use ottla_metadata::feature::Feature;
@@ -14,7 +14,8 @@ use ottla_telemetry::listing::listed;
 use ottla_telemetry::problems::{Code, Problem};
 
 use crate::decide::spread::healing::Brake;
-use crate::decide::spread::situation::{Situation, sources, targets};
+use crate::decide::spread::situation::{Situation, sources, targets, terms_of};
+use crate::decide::spreads_replicas;
 use crate::survey::{Survey, Trouble};
 
 impl Survey {
@@ -35,6 +36,32 @@ impl Survey {
         }
         found
     }
+}
+
+/// Whether a broker may have a flaw. This spares most clusters a look at every partition.
+fn do_brokers_differ(image: &MetadataImage) -> bool {
+    let brokers = || image.brokers().iter();
+    let is_a_rack_missing =
+        brokers().any(|it| it.rack.is_some()) && brokers().any(|it| it.rack.is_none());
+    is_a_rack_missing || Terms::differ(brokers().map(|it| terms_of(image, it.id)))
+}
+
+/// The brokers that automatic balancing does not fill. Only the metadata decide that.
+pub fn balancing_problems(fixed: &StaticConfig, image: &MetadataImage) -> Vec<Problem> {
+    if !spreads_replicas(fixed, image) || !do_brokers_differ(image) {
+        return Vec::new();
+    }
+    let survey = Survey::default();
+    let situation = Situation::new(fixed, image, &survey);
+    let flaws = flaws_against_balancing(&situation.places(), &situation.movables());
+    let problems = flaws.into_iter().map(|(id, flaw)| {
+        let message = format!("balancing withholds replicas, because {}", flaw.reason(id));
+        Problem::new(Code::BalancingBlocked, message)
+            .with_cure(flaw.cure(id))
+            .affecting("broker", [id])
+            .affecting("setting", flaw.setting())
+    });
+    problems.collect()
 }
 
 fn lost_broker(image: &MetadataImage, id: BrokerId) -> Problem {
@@ -105,7 +132,7 @@ fn healing(situation: &Situation<'_>) -> Vec<Problem> {
         Problem::new(Code::HealingPending, message).affecting("broker", [id])
     });
     let blocked = blocked.into_iter().map(|((id, brake), count)| {
-        let (reason, cure) = explain(brake, image);
+        let (reason, cure) = explain(brake, id, image);
         let message = format!(
             "healing does not replace {count} of the replicas of broker {id}, because {reason}"
         );
@@ -115,9 +142,16 @@ fn healing(situation: &Situation<'_>) -> Vec<Problem> {
     pending.chain(blocked).collect()
 }
 
-/// The reason, and what helps if the broker does not return.
-fn explain(brake: Brake, image: &MetadataImage) -> (&'static str, &'static str) {
-    match brake {
+/// The reason, and what helps if the broker `lost` does not return.
+fn explain(brake: Brake, lost: BrokerId, image: &MetadataImage) -> (String, String) {
+    let (reason, cure) = match brake {
+        Brake::Flawed(id, flaw) => {
+            let force = format!(
+                "; `ottla broker decommission {lost} --force` moves the replicas regardless"
+            );
+            let force = if flaw.loses_records() { &force } else { "" };
+            return (flaw.reason(id), flaw.cure(id) + force);
+        }
         Brake::Drained => (
             "that broker is drained",
             "end the drain with `ottla broker recommission`",
@@ -142,10 +176,6 @@ fn explain(brake: Brake, image: &MetadataImage) -> (&'static str, &'static str) 
             "more than a third of the brokers with replicas are down",
             "start the others; decommission those that are gone for good",
         ),
-        Brake::SettingsDiffer => (
-            "that broker's settings differ from the others'",
-            "make the settings that `settings-differ` names agree; if the others' values are right, you can also decommission it",
-        ),
         Brake::LeaderDamaged => ("their leaders' logs are damaged", "see `ottla log repair`"),
         Brake::Unmeasured => (
             "their leaders do not report the sizes of their logs",
@@ -163,7 +193,8 @@ fn explain(brake: Brake, image: &MetadataImage) -> (&'static str, &'static str) 
             "the copies could fill a disk beyond 80 %",
             "free some space, add a broker, or cordon the fullest of a broker's directories",
         ),
-    }
+    };
+    (reason.to_owned(), cure.to_owned())
 }
 
 fn stuck_moves(situation: &Situation<'_>) -> Vec<Problem> {
@@ -218,7 +249,7 @@ fn held_decommissions(situation: &Situation<'_>) -> Vec<Problem> {
                 "no other broker has the space for them".to_owned(),
                 "free some space, or add a broker".to_owned(),
             ),
-            Hindrance::TooFewBrokers(_) | Hindrance::FewerRacks => (
+            Hindrance::TooFewBrokers(_) | Hindrance::FewerRacks | Hindrance::Flawed(..) => (
                 "too few other brokers take replicas".to_owned(),
                 "add a broker; one that is down, full or cordoned takes none".to_owned(),
             ),

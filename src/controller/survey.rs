@@ -76,7 +76,7 @@ impl Survey {
         may_move
             || troubles.any(|(_, trouble)| matches!(trouble, Trouble::Offline(_)))
             || image.leaving().any(|id| image.has_any_replica(id))
-            || spreads_replicas(settings, image)
+            || spreads_replicas(&settings.fixed, image)
     }
 
     /// Whether both surveys are so alike that the same metadata need no new plan.

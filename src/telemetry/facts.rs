@@ -80,12 +80,18 @@ pub struct Directory {
 }
 
 /// A broker or a separate controller.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Position {
     pub node: i32,
     pub rack: Option<String>,
     /// Whether the quorum's leader may give it a vote.
     pub may_vote: bool,
+    /// A broker's values of the settings that decide what becomes of a replica there.
+    #[serde(default)]
+    pub settings: BTreeMap<String, String>,
+    /// Whether the node has yet to declare its settings.
+    #[serde(default)]
+    pub is_undeclared: bool,
 }
 
 /// Who can use a node's most open client listener.

@@ -2,6 +2,7 @@
 //! dies.
 
 mod absences;
+mod balancing;
 mod bootstrap;
 mod controllers;
 mod copies;
@@ -19,6 +20,7 @@ mod members;
 mod moves;
 mod recovery;
 mod set_aside;
+mod throttles;
 mod zones;
 
 use ottla::wire::error_code::ErrorCode;

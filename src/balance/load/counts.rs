@@ -103,7 +103,7 @@ impl Loads<'_> {
             if gain != Some(best) {
                 offers.remove(&offer);
                 offers.extend(gain.map(|gain| (gain, bytes, topic)));
-            } else if let Some(position) = self.nearest_in_topic(topic, from, to, half) {
+            } else if let Some(position) = self.nearest_follower(topic, from, to, half) {
                 return Some((best, position));
             } else {
                 offers.remove(&offer);

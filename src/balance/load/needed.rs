@@ -4,6 +4,7 @@
 use ottla_metadata::BrokerId;
 
 use super::Loads;
+use super::objections::Objection;
 use crate::{Hindrance, Movable, Room, TooFewBrokers};
 
 impl Loads<'_> {
@@ -30,25 +31,23 @@ impl Loads<'_> {
         settled
     }
 
-    /// Replaces a lost replica, without crowding a rack.
+    /// Replaces a lost replica. If no broker may take it, the one that came closest gives the reason.
     pub(crate) fn substitute(&mut self, position: usize, lost: BrokerId) -> Result<(), Hindrance> {
-        let mut candidates: Vec<_> = self.candidates(position).collect();
-        if candidates.is_empty() {
-            return Err(self.too_few_brokers(position, self.replicas_of(position).len()));
+        if let Some(next) = self.best_broker(position, self.candidates(position), Some(lost)) {
+            self.replace(position, lost, next);
+            return Ok(());
         }
-        candidates.retain(|id| self.keeps_racks(position, lost, *id));
-        if candidates.is_empty() {
-            return Err(Hindrance::FewerRacks);
-        }
-        let next = self.best_broker(position, candidates.into_iter(), Some(lost));
-        self.replace(position, lost, next.ok_or(Hindrance::NoSpace)?);
-        Ok(())
-    }
-
-    /// A broker without a rack may be in any rack, so it cannot stand in for one that has a rack.
-    fn keeps_racks(&self, position: usize, from: BrokerId, to: BrokerId) -> bool {
-        let is_comparable = self.rack(to).is_some() || self.rack(from).is_none();
-        is_comparable && self.crowding(position, from, to).is_le()
+        let objections = self
+            .candidates(position)
+            .filter_map(|id| Some((self.objection(position, Some(lost), id)?, id)));
+        Err(match objections.max() {
+            None | Some((Objection::Unavailable, _)) => {
+                self.too_few_brokers(position, self.replicas_of(position).len())
+            }
+            Some((Objection::FewerRacks, _)) => Hindrance::FewerRacks,
+            Some((Objection::Flaw(flaw), id)) => Hindrance::Flawed(id, flaw),
+            Some((Objection::NoSpace, _)) => Hindrance::NoSpace,
+        })
     }
 
     /// Whether a broker keeps its replica. One that is gone for good is no place any more.
@@ -112,6 +111,7 @@ impl Loads<'_> {
             let load = (self.count(*id), self.bytes(*id));
             (
                 cannot_catch_up,
+                !self.keeps_most(position, *id),
                 neighbours,
                 is_behind,
                 is_follower,

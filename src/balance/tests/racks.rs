@@ -3,8 +3,8 @@
 use super::*;
 
 /// One word for each broker: its rack or `-`, and then `<` if it is leaving, `?` if it is away,
-/// `!` if it is closed, or the free bytes of its disks of 100.
-fn brokers(words: &str) -> BTreeMap<BrokerId, Place> {
+/// `~` if it is drained, `!` if it is closed, or the free bytes of its disks of 100.
+pub(super) fn brokers(words: &str) -> BTreeMap<BrokerId, Place> {
     let places = words.split(' ').map(|word| {
         let (rack, state) = word.split_at(1);
         let mut place = Place {
@@ -15,6 +15,7 @@ fn brokers(words: &str) -> BTreeMap<BrokerId, Place> {
             "" => {}
             "<" => place.room = Room::Leaving,
             "?" => place.room = Room::Away,
+            "~" => place.room = Room::Drained,
             "!" => place.room = Room::Closed,
             disks => {
                 for free in disks.split('+') {
@@ -28,7 +29,7 @@ fn brokers(words: &str) -> BTreeMap<BrokerId, Place> {
 }
 
 /// A partition of 10 bytes, with one digit for each replica.
-fn placed(places: &BTreeMap<BrokerId, Place>, digits: &str) -> Movable {
+pub(super) fn placed(places: &BTreeMap<BrokerId, Place>, digits: &str) -> Movable {
     let replicas: Vec<_> = digits.bytes().map(|it| i32::from(it - b'0')).collect();
     let mut out_of_sync = ids(&replicas);
     out_of_sync.retain(|id| matches!(places[id].room, Room::Away | Room::Closed));
@@ -43,7 +44,7 @@ fn digits(ids: &[BrokerId]) -> String {
 }
 
 /// Each partition's replicas after the draft, and what holds it.
-fn outcome(partitions: &[Movable], draft: &Draft) -> String {
+pub(super) fn outcome(partitions: &[Movable], draft: &Draft) -> String {
     let after = after(partitions, &draft.moves);
     let each = after.iter().enumerate().map(|(position, replicas)| {
         let hindrance = match draft.held.get(&position) {
@@ -51,6 +52,9 @@ fn outcome(partitions: &[Movable], draft: &Draft) -> String {
             Some(Hindrance::TooFewBrokers(_)) => ":brokers".to_owned(),
             Some(Hindrance::NoSpace) => ":space".to_owned(),
             Some(Hindrance::FewerRacks) => ":racks".to_owned(),
+            Some(Hindrance::Flawed(id, flaw)) => {
+                format!(":{}-of-{id}", flaw.setting().unwrap_or_default())
+            }
             Some(Hindrance::RackDown(ids)) => format!(":awaits-{}", digits(ids)),
         };
         digits(replicas) + &hindrance

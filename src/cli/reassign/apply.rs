@@ -15,7 +15,7 @@ use super::plan_file::{PlanFile, Target};
 use super::polling::Polling;
 use super::release::{Finished, is_any_throttled, release};
 use super::status::Status;
-use super::{check, directories, throttle, verify, weakening};
+use super::{auto, check, directories, flaws, throttle, verify, weakening};
 use crate::dry_run::DryRun;
 use crate::output::print;
 use crate::{Reporting, say, value};
@@ -45,7 +45,8 @@ pub(crate) struct Moving {
     #[arg(long)]
     pub(super) wait: bool,
     /// Proceed even if a target broker is fenced or has too little disk space, or if a partition
-    /// would have fewer replicas than min.insync.replicas, or leave a rack that is down
+    /// would have fewer replicas than min.insync.replicas, leave a rack that is down, or lose
+    /// records through the settings of its new brokers
     #[arg(long)]
     pub(crate) force: bool,
     /// Whether the command is about to change `min.insync.replicas`, so that the present value is
@@ -76,6 +77,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         print(&outcomes, format)?;
         bail!("{failed} of {all} partitions were refused, so nothing was changed");
     }
+    auto::warn_of_undoing(&mut client, &layout, &targets).await?;
     if options.dry_run.is_on {
         let mut outcomes = verify::outcomes(&mut client, &targets, refusals).await?;
         for one in &mut outcomes.partitions {
@@ -115,6 +117,9 @@ impl Moving {
     pub(super) fn check(&self, layout: &Layout, targets: &[Target]) -> Refusals {
         for warning in weakening::of_moves(layout, targets) {
             say(&format!("warning: {warning}"));
+        }
+        if self.force {
+            flaws::warn_of(flaws::losses(layout, targets));
         }
         let refusals = check::obstacles(layout, targets)
             .into_iter()
@@ -213,6 +218,13 @@ impl Moving {
                     0 => "",
                     _ => "; a topic also looks deleted if you have lost the Describe permission",
                 };
+                if hint.is_empty() && auto::is_on(client).await? == Some(true) {
+                    bail!(
+                        "{missed} of {all} moves were undone by automatic balancing, or were \
+                         cancelled: the nodes' logs say why. To keep the plan's result, run `ottla \
+                         reassign auto off` before you apply it again"
+                    );
+                }
                 bail!(
                     "{missed} of {all} moves were cancelled, replaced or abandoned, or their \
                      topic was deleted: the nodes' logs say why, and the same command starts them \

@@ -1,7 +1,14 @@
-//! `ottla reassign auto`: sets `balance.enable` for the cluster.
+//! `ottla reassign auto`: sets `balance.enable` for the cluster, and tells other commands about it.
+
+use std::collections::BTreeSet;
 
 use anyhow::Result;
+use ottla_balance::{Extent, draft};
+use ottla_client::Client;
+use ottla_config::broker_keys::BALANCE_ENABLE;
 
+use super::layout::Layout;
+use super::plan_file::Target;
 use super::throttle;
 use crate::configs::{self, Change, Kind};
 use crate::dry_run::DryRun;
@@ -32,13 +39,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let change = Change {
         kind: Kind::Broker,
         name: String::new(),
-        configs: vec![("balance.enable", Some(is_on.to_string()))],
+        configs: vec![(BALANCE_ENABLE.name, Some(is_on.to_string()))],
     };
     configs::alter(
         &mut client,
         &[change],
         options.dry_run.is_on,
-        "balance.enable",
+        BALANCE_ENABLE.name,
     )
     .await?;
     if options.dry_run.is_on {
@@ -54,5 +61,35 @@ pub(super) async fn run(options: Options) -> Result<()> {
     } else {
         "the controller does not balance the brokers; moves that have already started continue"
     });
+    Ok(())
+}
+
+/// Whether automatic balancing is on. `None` if the user may not read that.
+pub(crate) async fn is_on(client: &mut Client) -> Result<Option<bool>> {
+    let brokers = client.cluster().await?.brokers;
+    let live = brokers.iter().filter(|it| !it.is_fenced);
+    let live: Vec<_> = live.map(|it| it.id.to_string()).collect();
+    let set = configs::readable(client, Kind::Broker, &live, &[BALANCE_ENABLE.name]).await?;
+    let is_on = set.values.iter().any(|(_, value)| value == "true");
+    Ok(set.forbidden.is_empty().then_some(is_on))
+}
+
+/// Warns if automatic balancing will not leave the cluster as it is with these `targets`.
+pub(super) async fn warn_of_undoing(
+    client: &mut Client,
+    layout: &Layout,
+    targets: &[Target],
+) -> Result<()> {
+    if targets.is_empty() || is_on(client).await? != Some(true) {
+        return Ok(());
+    }
+    let places = layout.places(&BTreeSet::new())?;
+    let moves = draft(&places, &layout.movables_after(targets), Extent::Even).moves;
+    if !moves.is_empty() {
+        say(
+            "warning: automatic balancing is on and this leaves the brokers uneven, so the controller \
+             will move these partitions or others at once; `ottla reassign auto off` prevents that",
+        );
+    }
     Ok(())
 }

@@ -9,13 +9,13 @@ use ottla_wire::error_code::ErrorCode;
 
 use super::apply::Refusals;
 use super::check::Obstacle;
+use super::flaws::{self, Inspector};
 use super::layout::{Layout, Located};
 use super::moves::{self, Name};
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::release::release_plan;
-use super::{directories, retarget, weakening};
-use crate::broker::assignments;
+use super::{auto, directories, retarget, weakening};
 use crate::dry_run::DryRun;
 use crate::output::{joined, print};
 use crate::{Reporting, say};
@@ -64,9 +64,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
         directories::choose(&client, local.clone()).await?
     };
     let mut cancelled: BTreeSet<_> = local.map(|(name, ..)| name).collect_tree();
-    let cluster = client.cluster().await?;
-    let drained = assignments::drained(&mut client, &cluster).await?;
-    let retargeted = retarget::targets(&layout, &drained, is_meant)?;
+    let mut retargeted = retarget::targets(&layout, is_meant)?;
+    if let Some(inspector) = Inspector::new(&layout) {
+        flaws::warn_of(flaws::losses(&layout, &retargeted));
+        retargeted.retain(|target| inspector.loss(target).is_none());
+    }
     for warning in weakening::of_moves(&layout, &retargeted) {
         say(&format!("warning: {warning}"));
     }
@@ -98,6 +100,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
             wanted.push((name.clone(), None));
         }
     }
+    let returning = wanted.iter().filter(|(_, target)| target.is_none());
+    let returning = returning.filter_map(|(name, _)| {
+        let settled = layout.partitions.get(name)?.settled();
+        Some(Target::new(name.0.clone(), name.1, settled))
+    });
+    auto::warn_of_undoing(&mut client, &layout, &returning.collect::<Vec<_>>()).await?;
     if options.dry_run.is_on {
         wanted.clear();
     }

@@ -3,10 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_balance::Flaw;
+use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 
 use super::directories;
+use super::flaws::Inspector;
 use super::layout::{Layout, Located};
 use super::moves::Name;
 use super::plan_file::Target;
@@ -44,6 +47,8 @@ pub(super) enum Obstacle {
         "at most {left} of its replicas would be in sync, and min.insync.replicas is {minimum}"
     )]
     BelowMinimum { left: usize, minimum: usize },
+    #[error("{}: {}", .0.reason(*.1), .0.cure(*.1))]
+    LosesRecords(Flaw, BrokerId),
 }
 
 impl Obstacle {
@@ -51,7 +56,10 @@ impl Obstacle {
     pub(super) const fn can_be_forced(&self) -> bool {
         matches!(
             self,
-            Self::Fenced(_) | Self::Full { .. } | Self::BelowMinimum { .. }
+            Self::Fenced(_)
+                | Self::Full { .. }
+                | Self::BelowMinimum { .. }
+                | Self::LosesRecords(..)
         )
     }
 
@@ -62,6 +70,7 @@ impl Obstacle {
             | Self::Twice(_)
             | Self::NoBroker(_)
             | Self::Decommissioned(_)
+            | Self::LosesRecords(..)
             | Self::Cordoned(_) => ErrorCode::InvalidReplicaAssignment,
             Self::NoDirectory(..) => ErrorCode::LogDirNotFound,
             Self::Fenced(_) => ErrorCode::BrokerNotAvailable,
@@ -92,12 +101,16 @@ pub(super) fn obstacles(layout: &Layout, targets: &[Target]) -> BTreeMap<Name, O
             }
         }
     }
+    let inspector = Inspector::new(layout);
     let check = |target: &Target| {
         let now = layout
             .partitions
             .get(&target.name())
             .ok_or(Obstacle::NoPartition)?;
         check_names(layout, now, target)?;
+        if let Some((flaw, id)) = inspector.as_ref().and_then(|it| it.loss(target)) {
+            return Err(Obstacle::LosesRecords(flaw, id));
+        }
         check_in_sync(layout, now, target)?;
         receiving_disks(layout, now, target)
             .into_iter()

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail};
-use ottla_balance::Extent;
+use ottla_balance::{Extent, Flaw};
 use ottla_client::Client;
+use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
 
+use super::check::Obstacle;
 use super::layout::Layout;
 use super::plan::{Plan, possible_targets};
-use super::weakening;
+use super::{flaws, weakening};
 use crate::output::joined;
 use crate::{facts, quorum, say};
 
@@ -44,8 +46,18 @@ pub(crate) async fn plan_without(
     let (targets, awaited) = possible_targets(&layout, &BTreeSet::new(), None, Extent::Needed)
         .with_context(|| format!("broker {id} cannot be decommissioned"))?;
     let plan = Plan::of(&layout, &targets, throttle);
-    if let Some(refusal) = plan.refusal() {
-        bail!("broker {id} cannot be decommissioned: {refusal} (--force starts anyway)");
+    let mut losses = flaws::losses(&layout, &targets);
+    losses.extend(losses_after_waiting(&layout, &awaited)?);
+    let loss = losses
+        .last()
+        .map(|(flaw, id)| Obstacle::LosesRecords(*flaw, *id).to_string());
+    match plan.refusal().or(loss) {
+        None => {}
+        Some(refusal) if !is_forced => {
+            bail!("broker {id} cannot be decommissioned: {refusal} (--force starts anyway)");
+        }
+        Some(refusal) if losses.is_empty() => say(&format!("warning: {refusal}")),
+        Some(_) => flaws::warn_of(losses),
     }
     let mut summary = plan.summary();
     if !awaited.is_empty() {
@@ -67,4 +79,80 @@ pub(crate) async fn plan_without(
         say(&format!("warning: {warning}"));
     }
     Ok((topics, summary))
+}
+
+/// The flaws through which the partitions that wait for the `awaited` brokers would lose records,
+/// whether those return or not.
+fn losses_after_waiting(layout: &Layout, awaited: &[i32]) -> Result<BTreeSet<(Flaw, BrokerId)>> {
+    let mut losses = BTreeSet::new();
+    if awaited.is_empty() {
+        return Ok(losses);
+    }
+    for is_lost in [false, true] {
+        let mut later = layout.clone();
+        // The brokers that are down have not described their directories.
+        later.dirs.clear();
+        for (_, broker) in later
+            .brokers
+            .iter_mut()
+            .filter(|(id, _)| awaited.contains(id))
+        {
+            (broker.is_fenced, broker.is_lost) = (is_lost, is_lost);
+        }
+        let (targets, _) = possible_targets(&later, &BTreeSet::new(), None, Extent::Needed)?;
+        losses.extend(flaws::losses(&later, &targets));
+    }
+    Ok(losses)
+}
+
+#[cfg(test)]
+mod tests {
+    use ottla_balance::Terms;
+
+    use super::super::layout::{Broker, Located};
+    use super::*;
+
+    /// Broker 2 leaves, and is the only one of the partition that keeps records for ever.
+    #[test]
+    fn a_partition_that_waits_for_a_rack_is_checked_against_its_later_target() {
+        for (retention_of_others, count) in [("-1", 0), ("7", 2)] {
+            let broker = |rack: &str, retention: &str| Broker {
+                rack: Some(rack.to_owned()),
+                terms: Terms::new(
+                    &[("log.retention.ms".into(), retention.into())].into(),
+                    false,
+                ),
+                ..Broker::default()
+            };
+            let brokers = [
+                broker("a", "7"),
+                Broker {
+                    is_decommissioned: true,
+                    ..broker("b", "-1")
+                },
+                Broker {
+                    is_fenced: true,
+                    ..broker("b", retention_of_others)
+                },
+                broker("a", retention_of_others),
+            ];
+            let located = Located {
+                replicas: vec![1, 2],
+                isr: vec![1, 2],
+                ..Located::default()
+            };
+            let layout = Layout {
+                brokers: (1..).zip(brokers).collect(),
+                partitions: [(("t".to_owned(), 0), located)].into(),
+                ..Layout::default()
+            };
+            let (targets, awaited) =
+                possible_targets(&layout, &BTreeSet::new(), None, Extent::Needed).unwrap();
+            assert_eq!((targets.len(), &awaited[..]), (0, &[3][..]));
+            assert_eq!(
+                losses_after_waiting(&layout, &awaited).unwrap().len(),
+                count
+            );
+        }
+    }
 }

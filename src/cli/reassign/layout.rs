@@ -2,15 +2,19 @@
 //! of each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, LazyLock};
 
 use anyhow::{Result, bail, ensure};
-use ottla_balance::{Movable, Place, Room, Space};
+use ottla_balance::{Movable, Needs, Place, Room, Space, Terms};
 use ottla_client::{Client, Topics};
 use ottla_metadata::BrokerId;
+use ottla_metadata::image::Assignments;
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::problems::Code;
 
+use super::flaws;
 use super::moves::{self, Name, Ongoing};
+use super::plan_file::Target;
 use crate::broker::assignments;
 use crate::configs::{self, Kind};
 use crate::log_dirs::{self, LogDir, Sizes};
@@ -38,7 +42,7 @@ fn incoming_bytes(ongoing: &BTreeMap<Name, Ongoing>, sizes: &Sizes) -> BTreeMap<
     incoming
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Layout {
     pub(super) cluster_id: String,
     pub(super) brokers: BTreeMap<i32, Broker>,
@@ -47,13 +51,19 @@ pub(super) struct Layout {
     /// `min.insync.replicas` for each topic where it is explicitly set. The default depends on the
     /// number of replicas.
     pub(super) minimums: BTreeMap<String, usize>,
+    /// The needs of the topics that have settings of their own. They are read only if the brokers'
+    /// terms differ.
+    pub(super) needs: BTreeMap<String, Arc<Needs>>,
 }
 
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Broker {
     pub(super) rack: Option<String>,
     pub(super) is_fenced: bool,
     pub(super) is_decommissioned: bool,
+    pub(super) is_drained: bool,
+    pub(super) terms: Terms,
     /// Whether it is down, and moves no longer wait for it.
     pub(super) is_lost: bool,
     /// The bytes that the moves of all topics have yet to copy to it.
@@ -98,7 +108,7 @@ impl Layout {
             metadata.existing(name)?;
         }
         let cluster = client.cluster().await?;
-        let leaving = assignments::leaving(client, &cluster).await?;
+        let restrictions = assignments::of_all(client, &cluster).await?;
         let names: Vec<_> = metadata.topics.keys().cloned().collect();
         let minimums =
             configs::described(client, Kind::Topic, &names, &["min.insync.replicas"]).await?;
@@ -106,6 +116,7 @@ impl Layout {
             .into_iter()
             .filter_map(|(topic, value)| Some((topic, value.parse().ok()?)));
         let live: Vec<_> = metadata.brokers.keys().copied().collect();
+        let terms = flaws::terms(client, &live).await;
         let dirs = log_dirs::query_with_facts(client, &live).await;
         let sizes = log_dirs::sizes(&dirs);
         let incoming = incoming_bytes(&ongoing, &sizes);
@@ -135,25 +146,41 @@ impl Layout {
             }
         }
         let brokers = cluster.brokers.into_iter().map(|one| {
-            let is_decommissioned = leaving.contains(&one.id);
+            let restriction = restrictions.get(&one.id).map(|it| Assignments::parse(it));
             (
                 one.id,
                 Broker {
                     rack: one.rack,
                     is_fenced: one.is_fenced,
-                    is_decommissioned,
+                    is_decommissioned: restriction == Some(Assignments::Nothing),
+                    is_drained: restriction == Some(Assignments::Replicas),
+                    terms: terms.get(&one.id).copied().unwrap_or_default(),
                     is_lost: lost.contains(&format!("broker:{}", one.id)),
                     incoming_bytes: incoming.get(&one.id).copied().unwrap_or(0),
                 },
             )
         });
-        Ok(Self {
+        let mut layout = Self {
             cluster_id: cluster.id,
             brokers: brokers.collect_tree(),
             dirs,
             partitions,
             minimums: minimums.collect_tree(),
-        })
+            needs: BTreeMap::new(),
+        };
+        if layout.do_terms_differ() {
+            layout.needs = flaws::needs(client, &names).await?;
+        }
+        Ok(layout)
+    }
+
+    pub(super) fn do_terms_differ(&self) -> bool {
+        Terms::differ(self.brokers.values().map(|it| it.terms))
+    }
+
+    pub(super) fn needs_of(&self, topic: &str) -> Arc<Needs> {
+        static NONE: LazyLock<Arc<Needs>> = LazyLock::new(Arc::default);
+        self.needs.get(topic).unwrap_or(&NONE).clone()
     }
 
     /// The space in a broker's working, uncordoned directories.
@@ -192,10 +219,26 @@ impl Layout {
                 replicas: broker_ids(&now.replicas),
                 out_of_sync: broker_ids(&moves::without(&now.replicas, &in_sync)),
                 unusable: broker_ids(&unusable),
+                origin: now.ongoing.as_ref().map(|it| broker_ids(&it.origin())),
                 bytes: now.bytes,
+                needs: self.needs_of(&name.0),
             }
         });
         movables.collect()
+    }
+
+    /// The partitions once the moves to `targets` are over.
+    pub(super) fn movables_after(&self, targets: &[Target]) -> Vec<Movable> {
+        let targets: BTreeMap<_, _> = targets.iter().map(|it| (it.name(), it)).collect_tree();
+        let mut movables = self.movables(None);
+        for (name, movable) in self.partitions.keys().zip(&mut movables) {
+            if let Some(target) = targets.get(name) {
+                movable.replicas = broker_ids(&target.replicas);
+                movable.factor = movable.replicas.len();
+                movable.origin = None;
+            }
+        }
+        movables
     }
 
     pub(super) fn is_running(&self, broker: i32) -> bool {
@@ -248,6 +291,8 @@ impl Layout {
                 || (silent.contains(id) && broker.rack.is_some() && only.is_empty())
             {
                 Room::Away
+            } else if broker.is_drained && !only.contains(id) {
+                Room::Drained
             } else {
                 Room::Open
             };
@@ -257,6 +302,7 @@ impl Layout {
                     rack: broker.rack.clone(),
                     room,
                     space,
+                    terms: broker.terms,
                 },
             ))
         });

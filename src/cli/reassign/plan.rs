@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::layout::{Layout, Located};
 use super::moves::{self, Name};
 use super::plan_file::{PlanFile, Target};
-use super::{check, weakening};
+use super::{check, flaws, weakening};
 use crate::output::{Report, Table, joined, print};
 use crate::value::{self, bytes, cell_bytes};
 use crate::{Reporting, say};
@@ -57,13 +57,12 @@ pub(super) struct Plan {
     moves: Vec<PlannedMove>,
     /// The number of bytes to copy to new replicas.
     bytes: u64,
-    /// How long the broker with the most to send or to fetch takes at `bytes_per_second`, if
-    /// producers write nothing.
+    /// How long the broker with the most to send or to fetch takes at `bytes_per_second`.
     estimated_seconds: u64,
     bytes_per_second: u64,
     brokers: Vec<Share>,
     problems: Vec<Problem>,
-    /// The losses that the cluster survives only before the plan.
+    /// The losses that the cluster survives only before the plan, and the flaws of its brokers.
     pub(super) warnings: Vec<String>,
 }
 
@@ -119,13 +118,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
     } else {
         Extent::Needed
     };
-    let targets = targets(
-        &layout,
-        &options.to.into_iter().collect_tree(),
-        options.replication_factor,
-        extent,
-    )?;
-    let plan = Plan::of(&layout, &targets, options.throttle);
+    let only = options.to.into_iter().collect_tree();
+    let targets = targets(&layout, &only, options.replication_factor, extent)?;
+    let mut plan = Plan::of(&layout, &targets, options.throttle);
+    if options.balance {
+        plan.warnings
+            .extend(flaws::against_balancing(&layout, &only, &targets)?);
+    }
     for warning in &plan.warnings {
         say(&format!("warning: {warning}"));
     }

@@ -53,11 +53,7 @@ pub(super) fn has_dead_source(layout: &Layout, now: &Located) -> bool {
 
 /// New targets for the moves of these partitions, as the controller would choose them once it has
 /// waited long enough. A move for which there is none is left out.
-pub(super) fn targets(
-    layout: &Layout,
-    drained: &BTreeSet<i32>,
-    is_meant: impl Fn(&Name) -> bool,
-) -> Result<Vec<Target>> {
+pub(super) fn targets(layout: &Layout, is_meant: impl Fn(&Name) -> bool) -> Result<Vec<Target>> {
     let mut places = layout.places(&BTreeSet::new())?;
     let mut off_leaving = layout.movables(None);
     let mut off_dead = off_leaving.clone();
@@ -88,12 +84,6 @@ pub(super) fn targets(
                 places.entry(id).or_default().space.incoming_bytes += now.bytes;
             }
         }
-    }
-    for (_, place) in places
-        .iter_mut()
-        .filter(|(id, _)| drained.contains(&id.get()))
-    {
-        place.room = Room::Closed;
     }
     targets.extend(targets_of(
         layout,

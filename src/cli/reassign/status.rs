@@ -9,17 +9,19 @@ use ottla_balance::Standing;
 use ottla_client::{Client, Topics};
 use ottla_config::healing::RATE_DEFAULT;
 use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::problems::Code;
 use serde::Serialize;
 use tokio::time::sleep;
 
 use super::directories::{self, DirectoryMove};
 use super::moves::{self, Name};
-use super::{retarget, throttle};
+use super::{auto, retarget, throttle};
 use crate::broker::assignments;
-use crate::log_dirs;
-use crate::output::{CLEAR, OutputFormat, Report, Stdout, Table, classify, joined, print};
+use crate::output::{
+    CLEAR, OutputFormat, Report, Stdout, Table, classify, joined, print, printable,
+};
 use crate::value::{bytes, cell_bytes};
-use crate::{Reporting, say};
+use crate::{Reporting, log_dirs, problems, say};
 
 /// The interval between status checks.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
@@ -45,6 +47,8 @@ pub(super) struct Status {
     /// The lowest rate at which a broker copies the backlog of repairs, in bytes per second. Null if
     /// healing is off.
     healing_bytes_per_second: Option<u64>,
+    /// Whether `reassign auto on` is set. Null if the user may not read that.
+    pub(super) automatic_balancing: Option<bool>,
     #[serde(skip)]
     has_decommission: bool,
 }
@@ -91,6 +95,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
             {
                 say(&format!("warning: {obstacles}"));
             }
+            if status.automatic_balancing == Some(true) && status.is_empty() {
+                for problem in problems::of_controller(&mut client, Code::BalancingBlocked).await {
+                    say(&printable(&format!(
+                        "warning: {}: {}",
+                        problem.message, problem.cure
+                    )));
+                }
+            }
             return print(&status, format);
         }
         let line = status.line();
@@ -133,7 +145,9 @@ impl Status {
             ongoing.retain(|name, _| names.contains(name));
         }
         let throttle_bytes = throttle::rate(client).await?;
-        let healing_bytes_per_second = throttle::healing_rate(client).await?;
+        let automatic_balancing = auto::is_on(client).await?;
+        let is_balancing = automatic_balancing == Some(true);
+        let healing_bytes_per_second = throttle::healing_rate(client, is_balancing).await?;
         let metadata = client.metadata(Topics::All).await?;
         let brokers: Vec<_> = metadata.brokers.keys().copied().collect();
         let dirs = log_dirs::query(client, &brokers, of.map(moves::by_topic).as_ref()).await;
@@ -203,6 +217,7 @@ impl Status {
             ),
             throttle_bytes,
             healing_bytes_per_second,
+            automatic_balancing,
             has_decommission: !standing.leaving.is_empty(),
         })
     }
@@ -246,7 +261,7 @@ impl Status {
             .map(|one| (one.copied_bytes, one.total_bytes));
         let mut parts = Vec::from_iter(progress("partitions move", remote));
         parts.extend(progress("replicas move to other directories", local));
-        parts.extend(rate.map(|rate| format!("at {rate} a second at most")));
+        parts.extend(rate.map(|rate| format!("old records at {rate} a second at most")));
         parts.extend(self.rate_of_repairs());
         let waiting = self.moves.iter().filter(|one| !one.waits_for.is_empty());
         let brokers: BTreeSet<_> = waiting
@@ -358,6 +373,9 @@ impl Report for Status {
             }
             table.write(out)?;
             writeln!(out)?;
+        }
+        if self.automatic_balancing == Some(true) {
+            writeln!(out, "automatic balancing is on")?;
         }
         writeln!(out, "{}", self.line())
     }

@@ -59,8 +59,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let ongoing = moves::ongoing(&mut client).await?;
     let status = Status::query(&mut client, None).await?;
     let has_directories = status.has_directory_moves();
+    let is_balancing = status.automatic_balancing == Some(true);
     if ongoing.is_empty() && !has_directories {
-        bail!("no reassignment is running, so there is nothing to throttle");
+        let hint = if is_balancing {
+            "; `ottla reassign auto on --throttle` sets a rate for later balancing"
+        } else {
+            ""
+        };
+        bail!("no reassignment is running, so there is nothing to throttle{hint}");
     }
     if options.dry_run.is_on {
         let change = format!(
@@ -70,8 +76,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
         return options.dry_run.would(&change, OutputFormat::Table);
     }
     set(&mut client, &ongoing, has_directories, rate).await?;
+    let duration = if is_balancing {
+        ", until automatic balancing has no further moves"
+    } else {
+        ""
+    };
     say(&format!(
-        "each broker copies {} a second at most",
+        "each broker copies {} of old records a second at most{duration}",
         value::bytes(rate)
     ));
     if status.has_repairs() {
@@ -182,7 +193,7 @@ pub(super) async fn rate(client: &mut Client) -> Result<Option<u64>> {
 }
 
 /// The lowest rate at which a live broker copies the backlog of repairs, or `None` if healing is off.
-pub(super) async fn healing_rate(client: &mut Client) -> Result<Option<u64>> {
+pub(super) async fn healing_rate(client: &mut Client, is_balancing: bool) -> Result<Option<u64>> {
     let brokers = client.cluster().await?.brokers;
     let live = brokers.iter().filter(|it| !it.is_fenced);
     let live: Vec<_> = live.map(|one| one.id.to_string()).collect();
@@ -196,8 +207,7 @@ pub(super) async fn healing_rate(client: &mut Client) -> Result<Option<u64>> {
     let mut rates = limits(client, &live, &[follower]).await?;
     rates.resize(live.len(), healing::RATE_DEFAULT);
     // With automatic balancing, the leaders' throttle covers the repairs too.
-    let balancing = configs::described(client, Kind::Broker, &live, &["balance.enable"]).await?;
-    if balancing.iter().any(|(_, is_on)| is_on == "true") {
+    if is_balancing {
         rates.extend(limits(client, &live, &[leader]).await?);
     }
     Ok(rates.into_iter().min())

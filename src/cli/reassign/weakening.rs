@@ -13,6 +13,7 @@ use ottla_raft::members::choose_voters;
 use ottla_telemetry::facts::Position;
 use ottla_telemetry::listing::listed;
 
+use super::flaws;
 use super::layout::{Layout, broker_ids};
 use super::plan_file::Target;
 use crate::output::printable;
@@ -24,8 +25,17 @@ fn racks<'a>(
     racks.collect_tree()
 }
 
-/// One warning for each loss that would stop partitions only after these moves.
+/// The warnings about these moves.
 pub(super) fn of_moves(layout: &Layout, targets: &[Target]) -> Vec<String> {
+    [
+        new_dependencies(layout, targets),
+        flaws::of_moves(layout, targets),
+    ]
+    .concat()
+}
+
+/// One warning for each loss that would stop partitions only after these moves.
+fn new_dependencies(layout: &Layout, targets: &[Target]) -> Vec<String> {
     let mut names = Vec::new();
     let mut before = Vec::new();
     let mut after = Vec::new();
@@ -139,6 +149,7 @@ mod tests {
                 node,
                 rack: Some(rack.to_string()),
                 may_vote: true,
+                ..Position::default()
             })
             .collect()
     }

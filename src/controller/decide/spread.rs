@@ -12,17 +12,17 @@ pub(crate) mod healing;
 pub(crate) mod situation;
 
 use ottla_balance::{Draft, Extent, Room, draft, draft_first, plan};
-use ottla_config::{Layers, StaticConfig, broker_keys};
-use ottla_metadata::MetadataImage;
+use ottla_config::{Layers, StaticConfig, agreement, broker_keys};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::Vacancy;
 use ottla_metadata::record::Record;
+use ottla_metadata::{BrokerId, MetadataImage, PartitionImage};
 
 use crate::command::AlterConfigsError;
 use crate::decide::partitions::PartitionUpdate;
 use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings};
 use crate::survey::Survey;
-use situation::{Moves, Situation};
+use situation::{Moves, Row, Situation};
 
 /// The name of the setting that enables automatic balancing of replicas.
 pub(super) const BALANCE_ENABLE_KEY: &str = broker_keys::BALANCE_ENABLE.name;
@@ -32,10 +32,10 @@ const CONCURRENT_MOVES_MAX: usize = 8;
 
 /// Whether `balance.enable` is true, so that the controller spreads replicas evenly over the
 /// brokers.
-pub fn spreads_replicas(settings: &Settings, image: &MetadataImage) -> bool {
+pub fn spreads_replicas(fixed: &StaticConfig, image: &MetadataImage) -> bool {
     let layers = Layers {
         cluster: image.cluster_overrides(),
-        ..Layers::of_static(&settings.fixed)
+        ..Layers::of_static(fixed)
     };
     let (value, _) = layers.broker_value(broker_keys::BALANCE_ENABLE);
     value.as_deref() == Some("true")
@@ -59,7 +59,7 @@ pub(super) fn start_automatic_moves(
     if moves.is_empty() {
         moves = situation.healing_moves();
     }
-    if moves.is_empty() && spreads_replicas(settings, image) {
+    if moves.is_empty() && spreads_replicas(&settings.fixed, image) {
         moves = if situation.is_ready_for_balancing() {
             situation.balancing_moves()
         } else {
@@ -140,12 +140,14 @@ impl<'a> Situation<'a> {
     }
 
     /// Whether all replicas are in sync and intact, no reassignment is in progress, and all brokers
-    /// are active and measured. A fenced broker without replicas or a vote does not count.
+    /// are active, measured and have declared their settings. A fenced broker without replicas or a vote does not count.
     fn is_ready_for_balancing(&self) -> bool {
         let are_brokers_ready = self.image.brokers().iter().all(|it| {
             let is_needed =
                 self.image.has_any_replica(it.id) || self.survey.voters.contains(&it.id);
-            (it.is_active() && !self.is_unmeasured(it.id)) || (it.is_fenced && !is_needed)
+            let is_known =
+                !self.is_unmeasured(it.id) && !agreement::is_undeclared(self.image, it.id);
+            (it.is_active() && is_known) || (it.is_fenced && !is_needed)
         });
         let mut partitions = self.rows.iter().map(|row| row.partition);
         self.survey.disks.is_some()
@@ -157,6 +159,18 @@ impl<'a> Situation<'a> {
             })
     }
 
+    /// Whether balancing is on, and a copy is under way or may be still to come.
+    pub(super) fn has_copies_for_balance(&self) -> bool {
+        let mut partitions = self.rows.iter().map(|row| row.partition);
+        let copies = |(row, replicas): &(Row<'_>, Vec<BrokerId>)| {
+            replicas.iter().any(|id| !row.partition.has_replica(*id))
+        };
+        spreads_replicas(self.fixed, self.image)
+            && (self.survey.disks.is_none()
+                || partitions.any(PartitionImage::is_reassigning)
+                || self.balancing_moves().iter().any(copies))
+    }
+
     fn balancing_moves(&self) -> Moves<'a> {
         // An upgraded cluster copies nothing new until its operator turns healing on.
         let extent = if self.heals {
@@ -164,11 +178,10 @@ impl<'a> Situation<'a> {
         } else {
             Extent::EvenLoad
         };
-        let partitions: Vec<_> = self.rows.iter().map(|row| self.movable(row)).collect();
         // A move that changes only the preferred leader copies no data, so it does not count.
         self.moves_of(draft_first(
             &self.places(),
-            &partitions,
+            &self.movables(),
             extent,
             CONCURRENT_MOVES_MAX,
         ))

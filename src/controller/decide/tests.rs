@@ -13,6 +13,7 @@ use ottla_metadata::record::{Entry, FEATURE, FEATURE_MAX, HANDOVERS_SINCE, REPAI
 use ottla_metadata::{BrokerEpoch, BrokerId, Incarnation, PartitionIndex, TopicId};
 
 mod assignments;
+mod balancing;
 mod brokers;
 mod checkups;
 mod configs;

@@ -6,7 +6,8 @@
 //!   counts as moving during a reassignment, and while it has a replica on a broker that is being
 //!   decommissioned.
 //! - A broker's replication rates apply to all topics, so they are removed only when no throttled
-//!   topic is moving. They also pace healing, so they stay while a repair copies or is next in line.
+//!   topic is moving. They also pace healing and balancing, so they stay while a repair copies or is
+//!   next in line, and while balancing has further copies.
 //! - The controller cannot see moves between a broker's data directories. The rate limit for such
 //!   moves is therefore removed at the broker's request, or when the broker leaves the cluster.
 
@@ -81,10 +82,7 @@ pub(super) fn requested_removal_records(
 ) -> Vec<Record> {
     if *resource == ConfigResource::Cluster {
         // Without a survey, any repair may be next in line. The controller's timer knows better.
-        let survey = Survey::default();
-        removals_unless(image, || {
-            Situation::new(&settings.fixed, image, &survey).has_repairs_within(Duration::MAX)
-        })
+        removals(settings, image, &Survey::default(), Duration::MAX)
     } else if image.move_throttle(resource, DIRECTORY_RATE).is_some() {
         records_to_revert_throttle(image, resource, DIRECTORY_RATE)
     } else {
@@ -99,17 +97,25 @@ pub(super) fn unneeded_throttle_removals(
     image: &MetadataImage,
     survey: &Survey,
 ) -> Vec<Record> {
-    removals_unless(image, || {
-        Situation::new(&settings.fixed, image, survey).has_repairs_within(Duration::ZERO)
-    })
+    removals(settings, image, survey, Duration::ZERO)
 }
 
-fn removals_unless(image: &MetadataImage, is_repairing: impl FnOnce() -> bool) -> Vec<Record> {
+/// The rates stay for the repairs that are due within `horizon`.
+fn removals(
+    settings: &Settings,
+    image: &MetadataImage,
+    survey: &Survey,
+    horizon: Duration,
+) -> Vec<Record> {
+    let has_automatic_copies = || {
+        let situation = Situation::new(&settings.fixed, image, survey);
+        situation.has_repairs_within(horizon) || situation.has_copies_for_balance()
+    };
     let is_any_moving = image.configs().iter().any(|(resource, values)| {
         let is_throttled = values.contains_key(LEADERS) || values.contains_key(FOLLOWERS);
         is_throttled && matches!(resource, ConfigResource::Topic(id) if has_current_or_upcoming_move(image, *id))
     });
-    let are_rates_needed = LazyCell::new(|| is_any_moving || is_repairing());
+    let are_rates_needed = LazyCell::new(|| is_any_moving || has_automatic_copies());
     let mut records = Vec::new();
     for (resource, key) in image.move_throttles() {
         let is_needed = match resource {

@@ -450,8 +450,7 @@ impl<Q, P> Driver<Q, P> {
             | Command::MoveReplicas(_)
             | Command::BalanceLeaders
             | Command::ReturnLeaders(_)
-            | Command::EndThrottles
-            | Command::EndThrottlesBeside(_) => ChangeCause::Preferred,
+            | Command::EndThrottles(_) => ChangeCause::Preferred,
             Command::RecoverPartitions(command) if !command.is_chosen => ChangeCause::Recovery,
             Command::RecoverPartitions(_)
             | Command::ElectReplica(_)

@@ -157,7 +157,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             image.growing_topics().next().is_some() && image.brokers().iter().count() > 1;
         let interval = if !image.leaving().all(has_left) {
             DECOMMISSION_CHECK_INTERVAL
-        } else if may_grow || spreads_replicas(&self.settings, image) {
+        } else if may_grow || spreads_replicas(&self.settings.fixed, image) {
             REPLICA_BALANCE_INTERVAL
         } else {
             Duration::MAX

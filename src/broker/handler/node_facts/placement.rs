@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 
+use ottla_config::agreement;
 use ottla_storage::log_dir::LogDir;
 use ottla_telemetry::facts::{Directory, Position, Storage};
 use ottla_wire::error_code::ErrorCode;
@@ -21,6 +22,8 @@ pub(super) fn positions(broker: &Broker) -> Vec<Position> {
         node: id.get(),
         rack: rack.clone(),
         may_vote: image.may_vote(id),
+        settings: agreement::replica_settings(&image, id),
+        is_undeclared: agreement::is_undeclared(&image, id),
     });
     positions.collect()
 }

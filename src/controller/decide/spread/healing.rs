@@ -2,12 +2,10 @@
 //!
 //! The planner chooses the destinations. This file has the reasons to leave a replica alone.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_balance::{Draft, Hindrance, Repairs, Room, heal_beside};
-use ottla_config::agreement;
-use ottla_metadata::image::Assignments;
+use ottla_balance::{Draft, Flaw, Hindrance, Repairs, Room, heal_beside};
 use ottla_metadata::{BrokerId, PartitionImage};
 
 use super::CONCURRENT_MOVES_MAX;
@@ -23,8 +21,6 @@ pub(crate) enum Brake {
     NoBroker,
     Off,
     TooManyDown,
-    /// The broker may keep records for longer than the others, which ends with its replica.
-    SettingsDiffer,
     /// The unavailable replica may have the only copy of what the leader lacks.
     LeaderDamaged,
     /// The size of the partition is unknown.
@@ -32,6 +28,8 @@ pub(crate) enum Brake {
     /// Another move of the partition is copying.
     Moving,
     FewerRacks,
+    /// The brokers that could take the replica have flaws, such as this one.
+    Flawed(BrokerId, Flaw),
     NoSpace,
 }
 
@@ -42,12 +40,6 @@ pub(crate) struct Absent {
     pub(crate) broker: BrokerId,
     /// The time until it is replaced, or why it is not.
     pub(crate) outlook: Result<Duration, Brake>,
-}
-
-/// The facts about the whole cluster that can hold healing back.
-struct Brakes {
-    are_too_many_down: bool,
-    deviating: BTreeSet<BrokerId>,
 }
 
 impl<'a> Situation<'a> {
@@ -105,6 +97,7 @@ impl<'a> Situation<'a> {
             one.outlook = match draft.held.get(&one.position).filter(|_| stays) {
                 None => one.outlook,
                 Some(Hindrance::TooFewBrokers(_)) => Err(Brake::NoBroker),
+                Some(Hindrance::Flawed(id, flaw)) => Err(Brake::Flawed(*id, *flaw)),
                 Some(Hindrance::NoSpace) => Err(Brake::NoSpace),
                 Some(Hindrance::FewerRacks | Hindrance::RackDown(_)) => Err(Brake::FewerRacks),
             };
@@ -128,12 +121,11 @@ impl<'a> Situation<'a> {
         }
         let mut places = self.places();
         for (id, place) in &mut places {
-            if self.is_drained(*id) || self.is_unmeasured(*id) || self.image.ailment(*id).is_some()
-            {
+            if self.is_unmeasured(*id) || self.image.ailment(*id).is_some() {
                 place.room = Room::Closed;
             }
         }
-        let mut partitions: Vec<_> = self.rows.iter().map(|row| self.movable(row)).collect();
+        let mut partitions = self.movables();
         for (position, broker) in replicas {
             if let Some(partition) = partitions.get_mut(*position) {
                 partition.unusable.push(*broker);
@@ -142,11 +134,10 @@ impl<'a> Situation<'a> {
         heal_beside(&places, &partitions, repairs)
     }
 
-    /// Ends the moves of healthy replicas to a lost broker, which would hold up balancing for ever.
-    /// Those replicas stay where they are.
+    /// Ends the moves of healthy replicas to a lost broker or a full disk, which would hold up
+    /// balancing for ever. Those replicas stay where they are.
     pub(super) fn reversals(&self) -> Moves<'a> {
-        if !self.heals || self.survey.overdue().next().is_none() || self.brakes().are_too_many_down
-        {
+        if !self.heals || self.survey.overdue().next().is_none() || self.are_too_many_down() {
             return Moves::new();
         }
         let moving = self
@@ -157,7 +148,10 @@ impl<'a> Situation<'a> {
             let partition = row.partition;
             final_replicas(partition).count() == partition.settled_count()
                 && sources(partition).all(|id| partition.isr.contains(&id) && !self.is_leaving(id))
-                && targets(partition).any(|id| self.is_lost(partition, id) && !self.is_drained(id))
+                && self
+                    .hopeless_targets(partition)
+                    .iter()
+                    .any(|id| !self.is_drained(*id))
         });
         let reversals = futile.map(|row| {
             let mut origin = row.partition.replicas.clone();
@@ -168,7 +162,7 @@ impl<'a> Situation<'a> {
     }
 
     fn absent_replicas(&self) -> Vec<Absent> {
-        let brakes = self.brakes();
+        let are_too_many_down = self.are_too_many_down();
         let pause = self.pause();
         let mut absent = Vec::new();
         for (position, row) in self.rows.iter().enumerate() {
@@ -181,7 +175,7 @@ impl<'a> Situation<'a> {
                 if let Some(left) = self.time_until_lost(partition, broker)
                     && !self.is_leaving(broker)
                 {
-                    let brake = self.brake(&brakes, partition, broker);
+                    let brake = self.brake(are_too_many_down, partition, broker);
                     let outlook = brake.map_or_else(|| Ok(left.max(pause)), Err);
                     absent.push(Absent {
                         position,
@@ -214,21 +208,19 @@ impl<'a> Situation<'a> {
         self.survey.pause
     }
 
-    fn brakes(&self) -> Brakes {
+    fn are_too_many_down(&self) -> bool {
         let loads = self.image.topics().loads();
         let holders: Vec<_> = loads.map(|(id, _)| id).collect();
         let down = holders.iter().filter(|id| self.is_down(**id)).count();
-        let mut deviating = BTreeSet::new();
-        for difference in agreement::differences(self.image) {
-            deviating.extend(difference.deviating());
-        }
-        Brakes {
-            are_too_many_down: 3 * down > holders.len(),
-            deviating,
-        }
+        3 * down > holders.len()
     }
 
-    fn brake(&self, brakes: &Brakes, partition: &PartitionImage, id: BrokerId) -> Option<Brake> {
+    fn brake(
+        &self,
+        are_too_many_down: bool,
+        partition: &PartitionImage,
+        id: BrokerId,
+    ) -> Option<Brake> {
         let leader = partition.leader;
         let mut brokers = self.image.brokers().iter();
         let reasons = [
@@ -239,8 +231,7 @@ impl<'a> Situation<'a> {
                 Brake::NoBroker,
             ),
             (!self.heals, Brake::Off),
-            (brakes.are_too_many_down, Brake::TooManyDown),
-            (brakes.deviating.contains(&id), Brake::SettingsDiffer),
+            (are_too_many_down, Brake::TooManyDown),
             (
                 leader.is_some_and(|it| partition.is_damaged(it)),
                 Brake::LeaderDamaged,
@@ -254,10 +245,6 @@ impl<'a> Situation<'a> {
         reasons
             .into_iter()
             .find_map(|(applies, brake)| applies.then_some(brake))
-    }
-
-    fn is_drained(&self, id: BrokerId) -> bool {
-        self.image.assignments(id) == Assignments::Replicas
     }
 
     /// Whether a move of the partition can make progress.

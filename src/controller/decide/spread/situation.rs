@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_balance::{Draft, Movable, Place, Room};
-use ottla_config::{StaticConfig, healing};
+use ottla_balance::{Draft, Movable, Needs, Place, Room, Terms};
+use ottla_config::{StaticConfig, agreement, healing};
 use ottla_metadata::ids::Location;
 use ottla_metadata::image::{Assignments, Vacancy};
 use ottla_metadata::{
@@ -23,6 +24,8 @@ pub(crate) struct Situation<'a> {
     pub(crate) survey: &'a Survey,
     /// All partitions, at the positions that the planner uses.
     pub(crate) rows: Vec<Row<'a>>,
+    /// What each topic needs of a broker, by the topics' numbers.
+    needs: Vec<Arc<Needs>>,
     pub(crate) heals: bool,
     pub(crate) wait: Duration,
 }
@@ -69,6 +72,11 @@ pub(crate) fn sources(partition: &PartitionImage) -> impl Iterator<Item = Broker
     removing.filter(|id| partition.is_settled(*id))
 }
 
+pub(crate) fn terms_of(image: &MetadataImage, broker: BrokerId) -> Terms {
+    let values = agreement::replica_settings(image, broker);
+    Terms::new(&values, agreement::is_undeclared(image, broker))
+}
+
 impl<'a> Situation<'a> {
     pub(crate) fn new(
         fixed: &'a StaticConfig,
@@ -76,7 +84,10 @@ impl<'a> Situation<'a> {
         survey: &'a Survey,
     ) -> Self {
         let mut rows = Vec::new();
+        let mut needs = Vec::new();
         for (topic_number, topic) in image.topics().iter().enumerate() {
+            let own = image.topic_overrides(topic.id());
+            needs.push(Arc::new(own.map(Needs::new).unwrap_or_default()));
             rows.extend(topic.partitions().map(|(index, partition)| Row {
                 topic_number,
                 topic,
@@ -90,6 +101,7 @@ impl<'a> Situation<'a> {
             image,
             survey,
             rows,
+            needs,
             heals: wait.is_some(),
             wait: wait.unwrap_or(healing::WAIT_DEFAULT),
         }
@@ -97,6 +109,10 @@ impl<'a> Situation<'a> {
 
     pub(crate) fn is_leaving(&self, id: BrokerId) -> bool {
         self.image.assignments(id) == Assignments::Nothing
+    }
+
+    pub(super) fn is_drained(&self, id: BrokerId) -> bool {
+        self.image.assignments(id) == Assignments::Replicas
     }
 
     pub(crate) fn is_down(&self, id: BrokerId) -> bool {
@@ -169,6 +185,7 @@ impl<'a> Situation<'a> {
                 rack: broker.rack.clone(),
                 room: self.room(broker),
                 space: space.cloned().unwrap_or_default(),
+                terms: terms_of(self.image, broker.id),
             };
             (broker.id, place)
         });
@@ -193,6 +210,8 @@ impl<'a> Situation<'a> {
             Room::Leaving
         } else if self.image.vacancy(broker.id) != Vacancy::Open {
             Room::Closed
+        } else if broker.is_active() && self.is_drained(broker.id) {
+            Room::Drained
         } else if broker.is_active() {
             Room::Open
         } else if self.remaining(broker.id, Trouble::Down).is_zero() {
@@ -203,7 +222,7 @@ impl<'a> Situation<'a> {
     }
 
     /// The partition as it will be after its move, if any.
-    pub(crate) fn movable(&self, row: &Row<'_>) -> Movable {
+    pub(super) fn movable(&self, row: &Row<'_>) -> Movable {
         let partition = row.partition;
         let replicas: Vec<_> = final_replicas(partition).collect();
         let out_of_sync = final_replicas(partition).filter(|id| !partition.isr.contains(id));
@@ -212,14 +231,27 @@ impl<'a> Situation<'a> {
         unusable.retain(|id| {
             self.image.is_unavailable(partition, *id) || self.trouble(partition, *id).is_some()
         });
+        let settled = partition.replicas.iter().copied();
+        let settled = settled.filter(|id| partition.is_settled(*id));
         Movable {
+            origin: partition.is_reassigning().then(|| settled.collect()),
             topic: row.topic_number,
             factor: replicas.len(),
             replicas,
             bytes: self.size(row),
             out_of_sync: out_of_sync.collect(),
             unusable,
+            needs: self
+                .needs
+                .get(row.topic_number)
+                .cloned()
+                .unwrap_or_default(),
         }
+    }
+
+    /// All partitions, at their positions.
+    pub(crate) fn movables(&self) -> Vec<Movable> {
+        self.rows.iter().map(|row| self.movable(row)).collect()
     }
 
     pub(super) fn moves_of(&self, draft: Draft) -> Moves<'a> {

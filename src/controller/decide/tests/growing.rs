@@ -15,11 +15,7 @@ use crate::decide::spread::situation::Situation;
 fn movables(zoned: &mut Zoned) -> Vec<Movable> {
     let survey = zoned.survey();
     let situation = Situation::new(&zoned.world.settings.fixed, &zoned.world.image, &survey);
-    situation
-        .rows
-        .iter()
-        .map(|row| situation.movable(row))
-        .collect()
+    situation.movables()
 }
 
 /// The partitions after one plan.

@@ -1,9 +1,9 @@
 //! Invariant H1: when the controller replaces a replica, and when it must not.
 
 use ottla_config::healing::{KEY, OFF};
-use ottla_config::move_throttle::{BEGIN, END, MARKER};
+use ottla_config::move_throttle::{END, MARKER};
 use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST};
-use ottla_metadata::image::{Condition, Vacancy};
+use ottla_metadata::image::Vacancy;
 use ottla_metadata::node::Seat;
 
 use super::directory_states::report_disk_state;
@@ -40,12 +40,8 @@ fn a_dead_brokers_replica_is_replaced_in_its_rack_after_30_minutes() {
 #[test]
 fn each_brake_keeps_the_replica_and_is_named() {
     type Cause = fn(&mut Zoned);
-    let table: [(&str, Cause); 11] = [
-        ("it is turned off", |it| {
-            let values = vec![(KEY.to_owned(), OFF.to_owned())];
-            it.world
-                .apply(vec![Condition::Settings { node: 5, values }.into()]);
-        }),
+    let table: [(&str, Cause); 12] = [
+        ("it is turned off", |it| it.declare("5", KEY, OFF)),
         ("it is turned off", |it| it.set("", KEY, OFF).unwrap()),
         ("that broker is drained", |it| {
             it.set("3", "broker.assignments", "replicas").unwrap();
@@ -60,12 +56,12 @@ fn each_brake_keeps_the_replica_and_is_named() {
         }),
         ("beyond 80 %", |it| it.room.extend([(6, Some(200))])),
         ("do not report", |it| it.room.extend([(1, None)])),
-        ("settings differ", |it| {
-            for (node, value) in [(1, "5"), (2, "5"), (3, "9")] {
-                let values = vec![("log.retention.ms".to_owned(), value.to_owned())];
-                it.world
-                    .apply(vec![Condition::Settings { node, values }.into()]);
-            }
+        ("set log.retention.ms=9 on broker 6", |it| {
+            it.declare("12456", "log.retention.ms", "5");
+            it.declare("3", "log.retention.ms", "9");
+        }),
+        ("broker 6 has not reported its settings", |it| {
+            it.declare("12345", "log.retention.ms", "5");
         }),
         ("logs are damaged", |it| {
             for id in [2, 1] {
@@ -365,21 +361,7 @@ fn partitions_that_refuse_writes_do_not_wait_for_much_larger_repairs() {
 
 #[test]
 fn a_throttle_lasts_while_a_repair_copies_or_is_next_in_line() {
-    let rate = ottla_config::move_throttle::RATES[1];
-    let is_kept = |zoned: &mut Zoned| {
-        let ops = [(rate, "1000000"), (MARKER, BEGIN)]
-            .map(|(key, value)| (key.to_owned(), ConfigOp::Set(Some(value.to_owned()))));
-        zoned.world.run(Command::AlterConfigs(AlterConfigs {
-            resources: vec![AlterResource {
-                resource: NamedResource::Broker("6".to_owned()),
-                change: ConfigChange::Incremental(ops.into()),
-            }],
-            validate_only: false,
-        }));
-        let survey = zoned.survey();
-        zoned.world.run(Command::EndThrottlesBeside(survey));
-        zoned.world.image.move_throttles().next().is_some()
-    };
+    let is_kept = Zoned::keeps_a_new_throttle;
     let mut zoned = Zoned::new("abcabc").with(&["123"; 20].join(" "));
     zoned.stop(3);
     assert!(!is_kept(&mut zoned), "no repair is due");

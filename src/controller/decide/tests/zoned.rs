@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ottla_balance::Space;
+use ottla_config::move_throttle::{BEGIN, MARKER, RATES};
+use ottla_metadata::image::Condition;
 use ottla_storage::time::MonoMillis;
 
 use super::*;
@@ -110,6 +112,31 @@ impl Zoned {
         }
     }
 
+    /// Replaces the declared settings of the brokers with these digits.
+    pub(super) fn declare(&mut self, digits: &str, key: &str, value: &str) {
+        for node in digits.bytes().map(|it| i32::from(it - b'0')) {
+            let values = vec![(key.to_owned(), value.to_owned())];
+            self.world
+                .apply(vec![Condition::Settings { node, values }.into()]);
+        }
+    }
+
+    /// Sets a rate as `reassign throttle` does, and returns whether the controller leaves it.
+    pub(super) fn keeps_a_new_throttle(&mut self) -> bool {
+        let ops = [(RATES[1], "1000000"), (MARKER, BEGIN)]
+            .map(|(key, value)| (key.to_owned(), ConfigOp::Set(Some(value.to_owned()))));
+        self.world.run(Command::AlterConfigs(AlterConfigs {
+            resources: vec![AlterResource {
+                resource: NamedResource::Broker("6".to_owned()),
+                change: ConfigChange::Incremental(ops.into()),
+            }],
+            validate_only: false,
+        }));
+        let survey = self.survey();
+        self.world.run(Command::EndThrottles(survey));
+        self.world.image.move_throttles().next().is_some()
+    }
+
     pub(super) fn decommission(&mut self, id: u8) -> Result<(), AlterConfigsError> {
         self.set(&id.to_string(), "broker.assignments", "none")
     }
@@ -208,6 +235,7 @@ impl Zoned {
             settings, image, ..
         } = &self.world;
         let mut problems = survey.problems(&settings.fixed, image);
+        problems.extend(crate::balancing_problems(&settings.fixed, image));
         if !self.voters.is_empty() {
             let voters = Vec::from_iter(self.voters.clone());
             problems.extend(crate::survival::problems(&settings.fixed, image, &voters));

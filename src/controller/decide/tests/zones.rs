@@ -205,11 +205,7 @@ impl Zoned {
         let survey = self.survey();
         let situation =
             spread::situation::Situation::new(&self.world.settings.fixed, &image, &survey);
-        let partitions: Vec<_> = situation
-            .rows
-            .iter()
-            .map(|row| situation.movable(row))
-            .collect();
+        let partitions: Vec<_> = situation.movables();
         assert_eq!(
             draft(&situation.places(), &partitions, Extent::Even).moves,
             []

@@ -83,7 +83,7 @@ export interface Reports {
   "broker list": { brokers: Broker[] };
   "broker describe": Broker & { directories: Directory[] | null; topics: { name: string; replicas: number; bytes: number }[]; assigned: Assigned[] };
   "broker config list": { settings: Setting[] };
-  "reassign status": { moves: Move[]; directory_moves: DirectoryMove[]; throttle_bytes: number | null };
+  "reassign status": { moves: Move[]; directory_moves: DirectoryMove[]; throttle_bytes: number | null; automatic_balancing: boolean | null };
   "reassign plan": { moves: PlannedMove[]; bytes: number; estimated_seconds: number; warnings: string[]; problems: { topic: string; partition: number; message: string }[] };
   "mirror list": { mirrors: MirrorSummary[] };
   "mirror status": { mirrors: [Mirror] };

@@ -43,6 +43,7 @@ function disks() {
 
 /** @param {Place} place */
 function moves(place) {
+  const balancing = h("p", { class: "dim", hidden: true }, "Automatic balancing is on, so the controller moves replicas by itself, also those that you have placed.");
   const throttle = h("p", { class: "dim" });
   const unchecked = h("p", { class: "warn", hidden: true });
   const list = table((/** @type {Moving} */ move) => `${partitionKey(move)} ${move.way}`, [
@@ -63,11 +64,12 @@ function moves(place) {
       ...status.directory_moves.map((move) => ({ ...move, way: `to ${move.to} on ${move.broker}` })),
     ]);
     cancel.hidden = status.moves.length + status.directory_moves.length === 0;
+    balancing.hidden = !status.automatic_balancing;
     throttle.hidden = status.throttle_bytes === null;
     fill(throttle, `Throttled to ${bytes(status.throttle_bytes)} per second.`);
     unchecked.hidden = status.remarks.length === 0;
     fill(unchecked, sentence(status.remarks.join("; ")));
-  }, list.node, throttle, unchecked);
+  }, list.node, balancing, throttle, unchecked);
 }
 
 /** @param {Loss} loss */
