@@ -28,7 +28,9 @@ const PRODUCE_TIMEOUT: Duration = Duration::from_millis(500);
 const LEAVE_PATIENCE: Duration = Duration::from_millis(1_500);
 const TOPIC: &str = "t";
 /// The compacted topic.
-const TABLE: &str = "table";
+pub(super) const TABLE: &str = "table";
+/// A tiered topic without records, which only takes part in moves.
+const ARCHIVE: &str = "archive";
 /// The topic that is repeatedly created and deleted.
 pub(super) const PASSING: &str = "passing";
 
@@ -207,7 +209,7 @@ impl World<'_> {
         self.is_topic_asked_for = true;
         self.declare_settings();
         let shape = &self.plan.shape;
-        if shape.policy == Policy::Tiered {
+        if shape.policy == Policy::Tiered || shape.lacks_a_store() {
             let id = "store".to_owned();
             self.ask_controller(Command::UpdateRemote(RemoteChange::Claim { id, now_ms: 0 }));
         }
@@ -219,6 +221,9 @@ impl World<'_> {
                 ("min.cleanable.dirty.ratio", "0"),
             ];
             topics.push(self.new_topic(TABLE, 1, 1, &configs));
+        }
+        if shape.lacks_a_store() {
+            topics.push(self.new_topic(ARCHIVE, 2, 2, &[(TIERING, "true")]));
         }
         self.ask_controller(Command::CreateTopics(CreateTopics {
             topics,
@@ -290,7 +295,7 @@ impl World<'_> {
         chosen.collect()
     }
 
-    fn reassign(&mut self, partition: i32, replicas: Option<Vec<i32>>) {
+    pub(super) fn reassign(&mut self, partition: i32, replicas: Option<Vec<i32>>) {
         let image = self.quorum.image();
         let key = self.key(partition);
         let Some((key, topic)) = key.and_then(|key| Some((key, image.topics().by_id(key.topic)?)))

@@ -4,7 +4,7 @@
 //! The checkups themselves are not simulated. Their conclusions come at random instead, so the
 //! invariants must hold even if they are wrong.
 
-use ottla::config::{NodeConfig, agreement};
+use ottla::config::agreement;
 use ottla::controller::Command;
 use ottla::controller::command::Checkup;
 use ottla::metadata::image::Ailment;
@@ -156,15 +156,6 @@ impl World<'_> {
             }
         };
         self.counts.add(kind);
-    }
-
-    /// The settings that a node was started with.
-    pub(super) fn config_of(&self, node: usize) -> &NodeConfig {
-        if self.plan.shape.misconfigured == Some(node) {
-            &self.wrong_config
-        } else {
-            &self.config
-        }
     }
 
     /// Whether the node whose settings delete everything would hold the only replica. No other node

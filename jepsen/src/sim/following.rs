@@ -284,7 +284,11 @@ impl World<'_> {
         let now = self.mono();
         let me = broker(node);
         let number = self.number();
-        let rate = self.plan.shape.throttle.filter(|_| !self.is_healed);
+        let rate = self
+            .plan
+            .shape
+            .throttle
+            .filter(|_| !self.is_healed || self.is_outrunning);
         let Some(machine) = self.nodes.get_mut(node) else {
             return Ok(());
         };

@@ -3,13 +3,17 @@
 //! Every move that no client has asked for is checked against invariant H1. In the end, all
 //! partitions must be whole without the dead nodes. An operator decommissions those only where
 //! healing has a reason to wait. Half of the histories also balance automatically, and must come to
-//! rest.
+//! rest. Most have nodes whose settings differ, and some a producer that is faster than the throttle.
+
+mod busy;
+pub(super) mod odd_nodes;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ottla::config::agreement;
 use ottla::controller::command::{
-    AlterConfigs, AlterResource, ConfigChange, ConfigOp, LogSizes, NamedResource,
+    AlterConfigs, AlterResource, Checkup, ConfigChange, ConfigOp, LogSizes, NamedResource,
 };
 use ottla::controller::decide::{Draw, decide};
 use ottla::controller::survey::{Clocks, Disks};
@@ -28,6 +32,7 @@ use super::simulated::{Outcome, Simulated};
 use super::world::World;
 use crate::decisions::state;
 use crate::rng::Rng;
+use odd_nodes::Lack;
 
 const NODES: usize = 6;
 /// Enough nodes remain for the quorum, and for every replica.
@@ -42,6 +47,12 @@ pub(super) const KINDS: &[&str] = &[
     "replica moved for balance",
     "whole again without an operator",
     "dead node decommissioned",
+    Lack::Retention.kind(),
+    Lack::Store.kind(),
+    Lack::BatchLimit.kind(),
+    Lack::Rack.kind(),
+    "repair held back by a node's settings",
+    "copy beside a producer that is faster than the throttle",
 ];
 
 /// Runs histories.
@@ -86,6 +97,12 @@ impl Simulated for HealingPlan {
         }
         plan.events.sort_by_key(|planned| planned.at);
         plan.shape.balances = rng.chance(50);
+        plan.shape.lacks = Lack::draw(&mut rng, NODES);
+        plan.shape.has_fast_producer = plan.shape.balances && rng.chance(25);
+        if plan.shape.has_fast_producer {
+            plan.shape.throttle = Some(busy::RATE);
+            plan.shape.response_bytes = busy::RESPONSE_BYTES;
+        }
         Self(plan)
     }
 
@@ -154,10 +171,12 @@ impl World<'_> {
     pub(super) fn survey(&mut self, node: usize) {
         let now = self.mono();
         let is_due = self.rng.chance(30);
+        let declarations = self.missing_declarations();
         let Some(process) = self.nodes.get_mut(node).and_then(|it| it.process.as_mut()) else {
             return;
         };
         process.throttle.pace_healing(true);
+        process.throttle.cover_all_moves(self.plan.shape.balances);
         let Some(controller) = process
             .controller
             .as_mut()
@@ -166,6 +185,9 @@ impl World<'_> {
             return;
         };
         let image = process.publisher.image();
+        for declaration in declarations {
+            controller.take(now, Asked::by_nobody(Command::Checkup(declaration)));
+        }
         let mut survey = controller.clocks.survey(now, &self.settings, &image);
         if survey.needs_disks(&self.settings, &image) {
             survey.disks = Some(Arc::new(Disks::of_sizes(&image, LogSizes::default())));
@@ -173,6 +195,29 @@ impl World<'_> {
                 now,
                 Asked::by_nobody(Command::MoveReplicas(Arc::new(survey))),
             );
+        }
+    }
+
+    /// The declarations that the checkups would deliver now. Each one may be late.
+    fn missing_declarations(&mut self) -> Vec<Checkup> {
+        let image = self.quorum.image();
+        let mut missing = Vec::new();
+        for node in 0..self.nodes.len() {
+            let id = broker(node);
+            let is_missing = image.has_node(id) && image.declared_settings().all(|it| it.0 != id);
+            if is_missing && (node == 0 || self.rng.chance(20)) {
+                missing.push(Checkup::Settings(
+                    id,
+                    agreement::declare(self.config_of(node)),
+                ));
+            }
+        }
+        missing
+    }
+
+    pub(super) fn count_odd_nodes(&mut self) {
+        for (_, lack) in &self.plan.shape.lacks {
+            self.counts.add(lack.kind());
         }
     }
 
@@ -225,7 +270,7 @@ impl World<'_> {
         }
         let registration = |id: &BrokerId| image.brokers().find(*id);
         let racks = |ids: &BTreeSet<BrokerId>| {
-            let racks = ids.iter().filter_map(registration).map(|it| &it.rack);
+            let racks = ids.iter().filter_map(registration).flat_map(|it| &it.rack);
             racks.collect::<BTreeSet<_>>().len()
         };
         let mut taken = from.difference(&to).filter_map(registration);
@@ -258,6 +303,13 @@ impl World<'_> {
         if let Some((_, what)) = faults.iter().find(|(is_found, _)| *is_found) {
             let text = format!("an automatic move {what}: {} -> {}", state(old), state(new));
             return Err(Violation::new("H1", text));
+        }
+        let shape = &self.plan.shape;
+        let origin = without(old, &old.adding_replicas);
+        let flaw = shape.flaw_of_move((image, key.topic), (&origin, &from), &to, is_balancing);
+        if let Some(what) = flaw.filter(|_| !is_decommission) {
+            let text = format!("an automatic move {what}: {} -> {}", state(old), state(new));
+            return Err(Violation::new("H3", text));
         }
         for id in from.difference(&to).filter(|_| !is_decommission) {
             self.counts.add(if is_balancing {
@@ -293,6 +345,17 @@ impl World<'_> {
         Err(Violation::new("liveness", text))
     }
 
+    fn has_full_substitute(&self, partition: &PartitionImage) -> bool {
+        let is_free =
+            |node: &usize| !self.dead.contains(node) && !partition.has_replica(broker(*node));
+        let settled = without(partition, &partition.adding_replicas).into_iter();
+        let mut dead = settled.map(position).filter(|it| self.dead.contains(it));
+        dead.any(|dead| {
+            let mut others = (0..self.nodes.len()).filter(is_free);
+            others.any(|other| self.plan.shape.is_full_substitute(dead, other))
+        })
+    }
+
     /// The operator removes the dead nodes that healing has left with replicas. Healing must have
     /// had a reason for each of those.
     pub(super) fn decommission_dead_nodes(&mut self) -> Result<(), Violation> {
@@ -305,10 +368,14 @@ impl World<'_> {
             let mut settled = without(partition, &partition.adding_replicas).into_iter();
             let is_only_target = settled.all(|id| !self.dead.contains(&position(id)));
             let has_reason = are_too_many || partition.leader.is_none() || is_only_target;
-            if self.has_dead_replica(partition) && !has_reason {
+            if !self.has_dead_replica(partition) || has_reason {
+                continue;
+            }
+            if self.plan.shape.lacks.is_empty() || self.has_full_substitute(partition) {
                 let text = format!("a dead replica is not replaced: {}", state(partition));
                 return Err(Violation::new("liveness", text));
             }
+            self.counts.add("repair held back by a node's settings");
         }
         for id in holders {
             self.counts.add("dead node decommissioned");

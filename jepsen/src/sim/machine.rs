@@ -6,6 +6,7 @@ use std::path::Path;
 use ottla::metadata::BrokerEpoch;
 
 use super::check::Violation;
+use super::healing::odd_nodes::Lack;
 use super::node::Node;
 use super::world::{Event, World};
 
@@ -36,6 +37,7 @@ impl World<'_> {
         let mut config = self.config_of(node).clone();
         config.rack = node
             .checked_rem(self.plan.shape.racks)
+            .filter(|_| !self.plan.shape.lacks(node, Lack::Rack))
             .map(|it| it.to_string());
         let mut rng = self.rng.fork();
         let Some(machine_here) = self.nodes.get_mut(node) else {

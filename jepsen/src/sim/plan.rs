@@ -4,6 +4,7 @@
 //! A plan is drawn from a seed. Every seed draws its own probabilities (swarm testing), so that
 //! some histories are rich in events that others lack.
 
+use super::healing::odd_nodes::Lack;
 use super::policy::{Policy, Work};
 use crate::rng::Rng;
 
@@ -70,6 +71,10 @@ pub(super) struct Shape {
     pub(super) balances: bool,
     /// The number of racks, which the nodes fill in turn.
     pub(super) racks: usize,
+    /// The nodes that lack a setting which the others have.
+    pub(super) lacks: Vec<(usize, Lack)>,
+    /// In the end, a partition moves while its producer is faster than the throttle.
+    pub(super) has_fast_producer: bool,
 }
 
 /// One external event.
@@ -293,6 +298,8 @@ impl Shape {
             heals: false,
             balances: false,
             racks: 0,
+            lacks: Vec::new(),
+            has_fast_producer: false,
         }
     }
 }

@@ -98,7 +98,8 @@ pub(super) struct World<'p> {
     queue: BTreeMap<(u64, u64), Due>,
     last_number: u64,
     pub(super) clock: Arc<SimClock>,
-    pub(super) wrong_config: NodeConfig,
+    /// The settings that each node is started with.
+    configs: Vec<NodeConfig>,
     pub(super) config: NodeConfig,
     pub(super) settings: Settings,
     pub(super) nodes: Vec<Node>,
@@ -123,6 +124,8 @@ pub(super) struct World<'p> {
     /// Nodes that never start again.
     pub(super) dead: BTreeSet<usize>,
     pub(super) is_topic_asked_for: bool,
+    /// Whether the throttle applies again, although all faults are healed.
+    pub(super) is_outrunning: bool,
     /// Whether an operator allows unclean elections, to resolve states that do not resolve
     /// themselves.
     pub(super) is_operator_here: bool,
@@ -140,7 +143,7 @@ pub(super) struct World<'p> {
 impl<'p> World<'p> {
     pub(super) fn new(plan: &'p Plan) -> Result<Self, Violation> {
         let flag = |key: &str, value: &str| (key.to_owned(), value.to_owned());
-        let mut sources = Sources {
+        let sources = Sources {
             flags: vec![
                 flag("broker.heartbeat.interval.ms", "60"),
                 flag("broker.session.timeout.ms", "300"),
@@ -159,11 +162,20 @@ impl<'p> World<'p> {
             NodeConfig::load(sources).map_err(|error| Violation::new("setup", error.to_string()))
         };
         let config = load(&sources)?;
-        sources.flags.extend([
-            flag("log.retention.ms", "1"),
-            flag("log.retention.bytes", "1"),
-        ]);
-        let wrong_config = load(&sources)?;
+        let configs = (0..plan.shape.nodes).map(|node| {
+            let mut flags = [sources.flags.clone(), plan.shape.own_settings(node)].concat();
+            if plan.shape.misconfigured == Some(node) {
+                flags.extend([
+                    flag("log.retention.ms", "1"),
+                    flag("log.retention.bytes", "1"),
+                ]);
+            }
+            load(&Sources {
+                flags,
+                ..Sources::default()
+            })
+        });
+        let configs = configs.collect::<Result<_, _>>()?;
         let mut rng = Rng::new(plan.seed).fork();
         let nodes = (0..plan.shape.nodes)
             .map(|position| Node::new(position, plan.shape.has_spare_directories, &mut rng))
@@ -174,7 +186,7 @@ impl<'p> World<'p> {
             queue: BTreeMap::new(),
             last_number: 0,
             clock: Arc::default(),
-            wrong_config,
+            configs,
             settings: Settings::new(&config),
             config,
             nodes,
@@ -195,6 +207,7 @@ impl<'p> World<'p> {
             is_topic_asked_for: false,
             is_operator_here: false,
             is_healed: false,
+            is_outrunning: false,
             has_had_damage: false,
             patches: Vec::new(),
             touched: BTreeSet::new(),
@@ -202,6 +215,11 @@ impl<'p> World<'p> {
             replica_descriptions: BTreeMap::new(),
             rng,
         })
+    }
+
+    /// The settings that a node was started with.
+    pub(super) fn config_of(&self, node: usize) -> &NodeConfig {
+        self.configs.get(node).unwrap_or(&self.config)
     }
 
     /// Turns on the recording of the story.
@@ -251,6 +269,11 @@ impl<'p> World<'p> {
             self.damage_at_rest();
             self.converge()?;
         }
+        if self.plan.shape.has_fast_producer {
+            self.outrun_the_throttle()?;
+            self.converge()?;
+        }
+        self.count_odd_nodes();
         if !self.dead.is_empty() && !self.is_operator_here {
             self.counts.add("whole again without an operator");
         }
@@ -439,7 +462,7 @@ impl<'p> World<'p> {
         Some(ReplicaKey { topic, partition })
     }
 
-    fn step(&mut self) -> Result<(), Violation> {
+    pub(super) fn step(&mut self) -> Result<(), Violation> {
         let Some(((at, _), due)) = self.queue.pop_first() else {
             return Err(Violation::new(
                 "liveness",

@@ -1,0 +1,58 @@
+//! A last part of a history, in which a partition moves while its producer is faster than the
+//! throttle.
+
+use ottla::metadata::PartitionImage;
+
+use crate::sim::check::Violation;
+use crate::sim::node::broker;
+use crate::sim::world::World;
+
+/// The throttle, in bytes per second. A batch has at least 61 bytes, so the producer is more than
+/// twice as fast.
+pub(super) const RATE: u64 = 3_000;
+const WRITE_EVERY_MS: u64 = 10;
+/// An answer has at most this many bytes, so that a copy takes several.
+pub(super) const RESPONSE_BYTES: u64 = 600;
+const PATIENCE_MS: u64 = 30_000;
+
+impl World<'_> {
+    /// Moves one replica of the first partition, and checks that the copy ends.
+    pub(in crate::sim) fn outrun_the_throttle(&mut self) -> Result<(), Violation> {
+        let Some(before) = self.first_partition() else {
+            return Ok(());
+        };
+        let living = (0..self.nodes.len()).filter(|node| !self.dead.contains(node));
+        let Some(new) = living.map(broker).find(|id| !before.has_replica(*id)) else {
+            return Ok(());
+        };
+        let staying = before.replicas.iter().skip(1).chain([&new]);
+        let target: Vec<_> = staying.map(|id| id.get()).collect();
+        self.is_outrunning = true;
+        let deadline = self.now + PATIENCE_MS;
+        let mut next_write = self.now;
+        while let Some(now) = self.first_partition().filter(|it| !it.isr.contains(&new)) {
+            if self.now > deadline {
+                let text = "a throttled copy does not catch up with its producer".to_owned();
+                return Err(Violation::new("liveness", text));
+            }
+            if self.now >= next_write {
+                next_write = self.now + WRITE_EVERY_MS;
+                self.produce(0, false);
+                if !now.has_replica(new) {
+                    self.reassign(0, Some(target.clone()));
+                }
+            }
+            self.step()?;
+        }
+        self.is_outrunning = false;
+        self.counts
+            .add("copy beside a producer that is faster than the throttle");
+        Ok(())
+    }
+
+    fn first_partition(&self) -> Option<PartitionImage> {
+        let (image, key) = (self.quorum.image(), self.key(0)?);
+        let partition = image.topics().by_id(key.topic)?.partition(key.partition)?;
+        Some(PartitionImage::clone(partition))
+    }
+}
