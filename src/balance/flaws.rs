@@ -4,7 +4,7 @@
 //! delete records. A setting that the topic has itself is the same everywhere, and a value that is
 //! not known counts against nobody.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_config::agreement::HAS_STORE;
 use ottla_config::broker_keys::{self, MESSAGE_MAX_BYTES};
@@ -226,7 +226,8 @@ impl Flaw {
                 format!("give all brokers the same {setting}, and restart those that you changed")
             }
             Self::RefusesBatches { needed, .. } | Self::KeepsLess { needed, .. } => format!(
-                "set {setting}={} on broker {broker} and restart it; if its value is the right one, give that to the others",
+                "set {setting}={} on broker {broker} and restart it, and remove any other value that `ottla broker config \
+                 list --id {broker}` shows; if its value is the right one, give that to the others instead",
                 shown(needed)
             ),
         }
@@ -245,9 +246,32 @@ impl<'a> Inspection<'a> {
         self.places.get(&id).map(|it| it.terms).unwrap_or_default()
     }
 
+    /// The flaws of a move from the brokers `old` to `new`, from the mildest on.
+    pub fn flaws_of_move(self, old: &[BrokerId], new: &[BrokerId]) -> BTreeSet<(Flaw, BrokerId)> {
+        let added = || new.iter().copied().filter(|id| !old.contains(id));
+        let own = added().flat_map(|id| self.own_flaws(id, old).map(move |it| (it, id)));
+        // All of the new replicas keep less. The one that comes closest has the value that applies.
+        let shortfalls = self.shortfalls(old, new).filter_map(|flaw| {
+            let mut brokers = added().chain(new.iter().copied());
+            let has_flaw = |id: &BrokerId| self.shortfalls(old, &[*id]).any(|it| it == flaw);
+            Some((flaw, brokers.find(has_flaw)?))
+        });
+        own.chain(shortfalls).collect()
+    }
+
+    /// The worst flaw through which such a move would lose records.
+    pub(crate) fn loss(self, old: &[BrokerId], new: &[BrokerId]) -> Option<(Flaw, BrokerId)> {
+        let worst = self.flaws_of_move(old, new).pop_last();
+        worst.filter(|(flaw, _)| flaw.loses_records())
+    }
+
     /// The flaws that `broker` has whichever replicas stay beside it. `present` are the partition's
     /// replicas before the move.
-    pub fn own_flaws(self, broker: BrokerId, present: &[BrokerId]) -> impl Iterator<Item = Flaw> {
+    pub(crate) fn own_flaws(
+        self,
+        broker: BrokerId,
+        present: &[BrokerId],
+    ) -> impl Iterator<Item = Flaw> {
         let terms = self.terms(broker);
         let accepted = present
             .iter()
@@ -264,7 +288,7 @@ impl<'a> Inspection<'a> {
     }
 
     /// The ways in which the brokers `new` together keep less than the brokers `old`.
-    pub fn shortfalls(
+    pub(crate) fn shortfalls(
         self,
         old: &'a [BrokerId],
         new: &'a [BrokerId],

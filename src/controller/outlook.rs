@@ -146,11 +146,9 @@ fn healing(situation: &Situation<'_>) -> Vec<Problem> {
 fn explain(brake: Brake, lost: BrokerId, image: &MetadataImage) -> (String, String) {
     let (reason, cure) = match brake {
         Brake::Flawed(id, flaw) => {
-            let force = format!(
-                "; `ottla broker decommission {lost} --force` moves the replicas regardless"
-            );
-            let force = if flaw.loses_records() { &force } else { "" };
-            return (flaw.reason(id), flaw.cure(id) + force);
+            let cure = flaw.cure(id);
+            let others = format!("`ottla broker decommission {lost}` also considers other racks");
+            return (flaw.reason(id), format!("{cure}; {others}"));
         }
         Brake::Drained => (
             "that broker is drained",
@@ -245,11 +243,16 @@ fn held_decommissions(situation: &Situation<'_>) -> Vec<Problem> {
                     ),
                 )
             }
+            Hindrance::Flawed(id, flaw) => (
+                flaw.reason(id),
+                flaw.cure(id)
+                    + "; to accept the loss, move them with `ottla reassign apply --force`",
+            ),
             Hindrance::NoSpace => (
                 "no other broker has the space for them".to_owned(),
                 "free some space, or add a broker".to_owned(),
             ),
-            Hindrance::TooFewBrokers(_) | Hindrance::FewerRacks | Hindrance::Flawed(..) => (
+            Hindrance::TooFewBrokers(_) | Hindrance::FewerRacks => (
                 "too few other brokers take replicas".to_owned(),
                 "add a broker; one that is down, full or cordoned takes none".to_owned(),
             ),

@@ -20,6 +20,7 @@ impl Loads<'_> {
         }
         let settled = self.reach_factor(position, partition);
         let settled = settled.and_then(|()| self.check_absent_racks(position, partition));
+        let settled = settled.and_then(|()| self.check_other_target(position, partition));
         if settled.is_err() {
             while let Some(&id) = self.replicas_of(position).last() {
                 self.remove(position, id);
@@ -119,6 +120,16 @@ impl Loads<'_> {
                 *id,
             )
         })
+    }
+
+    /// Fails if a move that is under way loses no records, and would do so with its new target.
+    /// Nobody can have forced that loss.
+    fn check_other_target(&self, position: usize, partition: &Movable) -> Result<(), Hindrance> {
+        if partition.origin.is_none() || self.loss(position, &partition.replicas).is_some() {
+            return Ok(());
+        }
+        let loss = self.loss(position, self.replicas_of(position));
+        loss.map_or(Ok(()), |(flaw, id)| Err(Hindrance::Flawed(id, flaw)))
     }
 
     /// Fails if the partition's new replicas would be spread better once a broker has returned:

@@ -10,7 +10,9 @@
 //! | keeps less than the old replicas, together with those that stay | never | never | last |
 //! | refuses batches that the present replicas accept | never | prefers another | prefers another |
 //!
-//! A command refuses a needed move that [loses records](Flaw::loses_records), unless it is forced.
+//! A command refuses a needed move that [loses records](Flaw::loses_records), unless it is forced. The
+//! controller cannot tell whether it was, except where it changes the target of a move without such a
+//! loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,6 +112,12 @@ impl Loads<'_> {
             dislike.is_second_choice |= inspection.shortfalls(present, &[to]).next().is_some();
         }
         dislike
+    }
+
+    /// The worst flaw through which the partition would lose records on the brokers `new`.
+    pub(super) fn loss(&self, position: usize, new: &[BrokerId]) -> Option<(Flaw, BrokerId)> {
+        let (inspection, present) = self.inspection(position)?;
+        inspection.loss(present, new)
     }
 
     /// Whether the partition would keep less without its replica on this broker.

@@ -189,3 +189,18 @@ fn another_target_is_compared_with_the_replicas_before_the_move() {
         assert_eq!(outcome(&partitions, &draft), expected, "{odd}");
     }
 }
+
+/// Regression: the target of a decommission died, and the next one deleted the records.
+#[test]
+fn a_needed_move_gets_a_target_that_loses_records_only_if_it_had_one() {
+    for (odd, expected) in [("3", "2:log.retention.ms-of-3"), ("23", "3")] {
+        let places = cluster("-< -! -", odd, WEEK);
+        let partitions = [Movable {
+            origin: Some(ids(&[1])),
+            unusable: ids(&[2]),
+            ..placed(&places, "2")
+        }];
+        let draft = draft(&places, &partitions, Extent::Needed);
+        assert_eq!(outcome(&partitions, &draft), expected, "{odd}");
+    }
+}

@@ -9,13 +9,12 @@ use ottla_wire::error_code::ErrorCode;
 
 use super::apply::Refusals;
 use super::check::Obstacle;
-use super::flaws::{self, Inspector};
 use super::layout::{Layout, Located};
 use super::moves::{self, Name};
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::release::release_plan;
-use super::{auto, directories, retarget, weakening};
+use super::{auto, directories, flaws, retarget, weakening};
 use crate::dry_run::DryRun;
 use crate::output::{joined, print};
 use crate::{Reporting, say};
@@ -64,11 +63,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         directories::choose(&client, local.clone()).await?
     };
     let mut cancelled: BTreeSet<_> = local.map(|(name, ..)| name).collect_tree();
-    let mut retargeted = retarget::targets(&layout, is_meant)?;
-    if let Some(inspector) = Inspector::new(&layout) {
-        flaws::warn_of(flaws::losses(&layout, &retargeted));
-        retargeted.retain(|target| inspector.loss(target).is_none());
-    }
+    let retargeted = retarget::targets(&layout, is_meant)?;
+    flaws::warn_of(flaws::losses(&layout, &retargeted));
     for warning in weakening::of_moves(&layout, &retargeted) {
         say(&format!("warning: {warning}"));
     }
@@ -161,7 +157,7 @@ fn refusal(source: i32, stuck: &[i32]) -> (ErrorCode, String) {
     }
     let stuck = joined(stuck);
     let reason = format!(
-        "no broker can take the place of broker {stuck}, so start or add one, or free some space; {obstacle}"
+        "no broker can take the place of broker {stuck}, so start or add one with the others' settings, or free some space; {obstacle}"
     );
     (obstacle.code(), reason)
 }

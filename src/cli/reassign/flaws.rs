@@ -85,16 +85,7 @@ impl<'a> Inspector<'a> {
             places: &self.places,
             needs: &needs,
         };
-        let (old, new) = (broker_ids(&now.settled()), broker_ids(&target.replicas));
-        let added = || new.iter().copied().filter(|id| !old.contains(id));
-        let own = added().flat_map(|id| inspection.own_flaws(id, &old).map(move |it| (it, id)));
-        // All of the new replicas keep less. The one that comes closest has the value that applies.
-        let shortfalls = inspection.shortfalls(&old, &new).filter_map(|flaw| {
-            let mut brokers = added().chain(new.iter().copied());
-            let has_flaw = |id: &BrokerId| inspection.shortfalls(&old, &[*id]).any(|it| it == flaw);
-            Some((flaw, brokers.find(has_flaw)?))
-        });
-        own.chain(shortfalls).collect_tree()
+        inspection.flaws_of_move(&broker_ids(&now.settled()), &broker_ids(&target.replicas))
     }
 
     /// The worst flaw through which a move would lose records.

@@ -108,13 +108,17 @@ fn health_names_the_setting_that_keeps_a_node_empty_and_commands_mention_balanci
 }
 
 #[test]
-fn cancelling_gives_a_decommission_no_target_that_shortens_the_retention() {
+fn a_decommission_whose_target_is_down_gets_no_other_that_shortens_the_retention() {
     let mut lab = with_odd_third_node(&FOR_EVER);
     lab.kill(2);
     lab.until_live(&[1, 3]);
     lab.run("reassign apply - --force", &TO_NODE_3.replace("[3]", "[2]"));
     lab.run("broker decommission 1 --yes", "");
-    let cancelled = lab.try_run("reassign cancel --all", "");
-    assert_eq!(cancelled.code(), 1);
-    assert!(cancelled.stderr().contains("broker 3 keeps fewer records"));
+    assert_eq!(lab.try_run("reassign cancel --all", "").code(), 1);
+    lab.run("broker config set balance.repair.after.ms=1s", "");
+    let problem = lab.until_problem("move-blocked", "broker:1").to_string();
+    assert!(
+        problem.contains("broker 3 keeps fewer records"),
+        "{problem}"
+    );
 }
