@@ -4,8 +4,8 @@
 use ottla::metadata::PartitionImage;
 
 use crate::sim::check::Violation;
-use crate::sim::node::broker;
-use crate::sim::world::World;
+use crate::sim::node::{broker, position};
+use crate::sim::world::{Event, World};
 
 /// The throttle, in bytes per second. A batch has at least 61 bytes, so the producer is more than
 /// twice as fast.
@@ -37,7 +37,10 @@ impl World<'_> {
             }
             if self.now >= next_write {
                 next_write = self.now + WRITE_EVERY_MS;
-                self.produce(0, false);
+                if let Some((leader, key)) = now.leader.zip(self.key(0)) {
+                    let to_all = false;
+                    self.schedule_on(position(leader), 0, Event::Produce { key, to_all });
+                }
                 if !now.has_replica(new) {
                     self.reassign(0, Some(target.clone()));
                 }
