@@ -14,6 +14,8 @@ const WRITE_EVERY_MS: u64 = 10;
 /// An answer has at most this many bytes, so that a copy takes several.
 pub(super) const RESPONSE_BYTES: u64 = 600;
 const PATIENCE_MS: u64 = 30_000;
+/// A simulated leader takes milliseconds for each fetch, so dozens are queued when the writes end.
+const DRAIN_MS: u64 = 1_500;
 
 impl World<'_> {
     /// Moves one replica of the first partition, and checks that the copy ends.
@@ -48,6 +50,10 @@ impl World<'_> {
             self.step()?;
         }
         self.is_outrunning = false;
+        let drained = self.now + DRAIN_MS;
+        while self.now < drained {
+            self.step()?;
+        }
         self.counts
             .add("copy beside a producer that is faster than the throttle");
         Ok(())
