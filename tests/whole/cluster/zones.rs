@@ -159,6 +159,8 @@ fn a_repair_keeps_to_a_low_rate_until_the_operator_raises_it() {
     until_answer(moves, is_waiting);
     std::thread::sleep(std::time::Duration::from_secs(2));
     assert!(is_waiting(&moves()));
+    // The rate was once spent on a first answer that the new replica dropped.
+    until_answer(moves, |it| it[0]["copied_bytes"].as_u64() > Some(0));
     assert_eq!(lab.json("reassign status")["healing_bytes_per_second"], 100);
     assert_has(
         message(&lab.until_problem("healing-pending", "broker:3")),
