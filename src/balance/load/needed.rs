@@ -122,10 +122,18 @@ impl Loads<'_> {
         })
     }
 
-    /// Fails if a move that is under way loses no records, and would do so with its new target.
-    /// Nobody can have forced that loss.
+    /// Fails if a move that is under way loses no records, and would do so with another broker for a
+    /// target that is stuck. Nobody can have forced that loss, unless that target is decommissioned.
     fn check_other_target(&self, position: usize, partition: &Movable) -> Result<(), Hindrance> {
-        if partition.origin.is_none() || self.loss(position, &partition.replicas).is_some() {
+        let is_leaving = |id| {
+            self.places
+                .get(id)
+                .is_some_and(|it| it.room == Room::Leaving)
+        };
+        let mut replicas = partition.replicas.iter();
+        let is_stuck = partition.origin.is_some()
+            && replicas.any(|id| self.is_unusable(position, *id) && !is_leaving(id));
+        if !is_stuck || self.loss(position, &partition.replicas).is_some() {
             return Ok(());
         }
         let loss = self.loss(position, self.replicas_of(position));

@@ -204,3 +204,15 @@ fn a_needed_move_gets_a_target_that_loses_records_only_if_it_had_one() {
         assert_eq!(outcome(&partitions, &draft), expected, "{odd}");
     }
 }
+
+/// The command has refused this decommission unless it was forced.
+#[test]
+fn a_decommission_changes_a_move_that_would_keep_a_replica_on_its_broker() {
+    let places = cluster("-< - -", "23", WEEK);
+    let partitions = [Movable {
+        origin: Some(ids(&[1, 2])),
+        ..placed(&places, "13")
+    }];
+    let draft = draft(&places, &partitions, Extent::Needed);
+    assert_eq!(outcome(&partitions, &draft), "23");
+}
