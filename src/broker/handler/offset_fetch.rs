@@ -160,9 +160,13 @@ async fn fetch_group_offsets<'r>(
                 ..OffsetFetchResponseGroup::default()
             }
         }
-        // Kafka gives this error only briefly. A library that reads only the partitions' errors
-        // would find no offset, and skip records.
-        Err(error @ GroupError::Restoring) => {
+        // aiokafka reads only the partitions' errors. It would find no offset, and skip or repeat
+        // records.
+        Err(
+            error @ (GroupError::Restoring
+            | GroupError::LoadInProgress
+            | GroupError::NotCoordinator),
+        ) => {
             let code = error.code();
             let waiting = named.into_iter().map(|it| topic_error_response(it, code));
             OffsetFetchResponseGroup {

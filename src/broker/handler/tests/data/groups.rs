@@ -91,9 +91,9 @@ async fn fetch_committed_offset(
         let offset = partition.map_or(-1, |p| p.committed_offset);
         return (group.error_code, offset);
     }
-    let partition = response.topics.first().map(|topic| &topic.partitions[0]);
-    let code = partition.map_or(response.error_code, |p| p.error_code);
-    (code, partition.map_or(-1, |p| p.committed_offset))
+    // Like aiokafka, this ignores the error of the whole group.
+    let partition = &response.topics[0].partitions[0];
+    (partition.error_code, partition.committed_offset)
 }
 
 #[test]
@@ -154,8 +154,14 @@ fn a_stale_or_fenced_coordinator_rejects_offset_fetch() {
             .broker
             .contact
             .record_heartbeat_versions(clock::mono(), own, unknown);
-        let answer = fetch_committed_offset(&world, &client, 9).await;
-        assert_eq!(answer, (ErrorCode::CoordinatorLoadInProgress, -1));
+        for version in [1, 7, 9] {
+            let answer = fetch_committed_offset(&world, &client, version).await;
+            assert_eq!(
+                answer,
+                (ErrorCode::CoordinatorLoadInProgress, -1),
+                "{version}"
+            );
+        }
         world.broker.heard_of_fence(unknown);
         for version in [1, 7, 9] {
             let answer = fetch_committed_offset(&world, &client, version).await;
