@@ -118,7 +118,7 @@ impl World<'_> {
             Body::Describe(keys) => self.describe_logs(message.to, message.from, &keys),
             Body::Described(reports) => self.hear_reports(message.to, &reports),
             Body::Borrow(key, need) => self.lend(message.to, message.from, key, need),
-            Body::Lent(key, need, lent) => self.patch(message.to, key, need, lent),
+            Body::Lent(key, need, lent) => self.patch(message.to, message.from, key, need, lent),
             Body::Fetch(request) => self.serve_fetch(message.to, *request)?,
             Body::Fetched {
                 boot,

@@ -54,9 +54,25 @@ impl World<'_> {
         }
     }
 
-    pub(super) fn patch(&mut self, node: usize, key: ReplicaKey, need: Need, lent: Lent) {
-        let replica = self.process(node).and_then(|process| process.replica(key));
-        if let Some(replica) = replica.filter(|_| !matches!(lent, Lent::Lacks { .. })) {
+    /// A donor that lacks the beginning of the range is asked for the rest, as a broker does.
+    pub(super) fn patch(
+        &mut self,
+        node: usize,
+        donor: usize,
+        key: ReplicaKey,
+        mut need: Need,
+        lent: Lent,
+    ) {
+        if let Lent::Lacks { until } = lent {
+            need.offsets.start = until;
+            if !need.offsets.is_empty() {
+                self.send(&Message {
+                    from: node,
+                    to: donor,
+                    body: Body::Borrow(key, need),
+                });
+            }
+        } else if let Some(replica) = self.process(node).and_then(|process| process.replica(key)) {
             self.patches.push(replica.patch(need, lent));
         }
     }
