@@ -113,7 +113,7 @@ impl ToErrorCode for RequestError {
             Self::TooManyProducers(_) => ErrorCode::PolicyViolation,
             // Clients retry this error at the same leader. `OUT_OF_ORDER_SEQUENCE_NUMBER` would be
             // fatal to a librdkafka producer that the log has only forgotten.
-            Self::UnconfirmedFirstSequence => ErrorCode::NotEnoughReplicas,
+            Self::UnconfirmedSequence => ErrorCode::NotEnoughReplicas,
             Self::NotLeaderBeforeAppend => ErrorCode::NotLeaderOrFollower,
         }
     }

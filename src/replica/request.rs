@@ -220,12 +220,11 @@ pub enum RequestError {
     /// The batch has a new producer id, and the client is not allowed to create more producer ids.
     #[error(transparent)]
     TooManyProducers(holdings::Refusal),
-    /// The log does not know the producer, and the batch may have overtaken an earlier one. A retry
-    /// shows whether it has.
+    /// The batch may have overtaken an earlier one. A retry shows whether it has.
     #[error(
-        "this partition does not know the producer, and the batch does not start at sequence 0: retry the oldest batch"
+        "this partition has not received the producer's previous batch: retry the oldest batch"
     )]
-    UnconfirmedFirstSequence,
+    UnconfirmedSequence,
     /// Like [`Refusal::NotLeader`], but the request has certainly appended nothing.
     #[error("{}", Refusal::NotLeader)]
     NotLeaderBeforeAppend,

@@ -53,7 +53,7 @@ impl Answer {
             Err(
                 RequestError::Prepare(_)
                 | RequestError::TooManyProducers(_)
-                | RequestError::UnconfirmedFirstSequence
+                | RequestError::UnconfirmedSequence
                 | RequestError::NotLeaderBeforeAppend
                 | RequestError::Refused(Refusal::NotEnoughReplicas),
             ) => Self::NotWritten,

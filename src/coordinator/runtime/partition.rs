@@ -643,7 +643,7 @@ fn is_transient_error(error: &RequestError) -> bool {
         RequestError::Write(failure) => *failure != WriteFailure::Disk,
         RequestError::Refused(_)
         | RequestError::UsedSequence
-        | RequestError::UnconfirmedFirstSequence
+        | RequestError::UnconfirmedSequence
         | RequestError::NotLeaderBeforeAppend
         | RequestError::TooManyProducers(_) => false,
     }

@@ -9,6 +9,9 @@
 //! Clients retry their oldest batch first. So the leader refuses such a batch once, and accepts its
 //! retry if no earlier batch has arrived. It does so only for a while after a failure, and only for
 //! clients that retry safely (decision 0058).
+//!
+//! A known producer's batch that leaves a gap is refused once in the same way. The error for a gap
+//! makes librdkafka start a new epoch, in which the log no longer recognises its retries.
 
 use std::time::Duration;
 
@@ -92,6 +95,17 @@ impl FirstBatchCheck {
         false
     }
 
+    /// Whether a batch that does not have the `expected` sequence must get a retriable error,
+    /// because the batches in between may still be retried.
+    pub(crate) fn awaits_earlier_batch(
+        &mut self,
+        now: MonoMillis,
+        batch: &ProducerAppend,
+        expected: Sequence,
+    ) -> bool {
+        precedes(expected, batch.first_sequence) && !self.admit(now, batch)
+    }
+
     /// Stops waiting for the producer's retry, for example because the log now checks its sequence.
     pub(crate) fn forget_producer(&mut self, id: ProducerId) {
         self.refused.retain(|it| it.id != id);
@@ -146,6 +160,18 @@ mod tests {
             }
             assert!(check.admit(START, &batch(1, 0, admitted)), "{refused:?}");
         }
+    }
+
+    #[test]
+    fn only_the_first_attempt_of_a_batch_behind_a_gap_awaits_an_earlier_one() {
+        let expected = Sequence::from_wire(10).unwrap();
+        let mut check = new_leader();
+        for (sequence, awaits) in [(3, false), (11, true), (12, true), (11, false)] {
+            let batch = batch(1, 0, sequence);
+            assert_eq!(check.awaits_earlier_batch(START, &batch, expected), awaits);
+        }
+        let mut calm = FirstBatchCheck::default();
+        assert!(!calm.awaits_earlier_batch(START, &batch(1, 0, 11), expected));
     }
 
     #[test]

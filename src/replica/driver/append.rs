@@ -13,7 +13,9 @@ use std::collections::HashMap;
 use ottla_platform::sync::Mutex;
 use ottla_storage::batch::{BatchView, TimestampType};
 use ottla_storage::log::{LeaderAppend, PartitionLog, PrepareError, Prepared};
-use ottla_storage::producer_state::{AppendOrigin, AppendedBatch, TxnContext, TxnVersion};
+use ottla_storage::producer_state::{
+    AppendOrigin, AppendedBatch, ProducerError, TxnContext, TxnVersion,
+};
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::{Arrival, Policy};
 use ottla_storage::{LeaderEpoch, Offset, ProducerId};
@@ -23,7 +25,7 @@ use ottla_telemetry::traffic::ReplicaTraffic;
 use super::super::core::effect::{self, Acks, Refusal, RequestTicket};
 use super::super::core::first_batch::FirstBatchCheck;
 use super::super::producer_holds;
-use super::super::request::{Batch, Done, Produce, Request, RequestError, Writer};
+use super::super::request::{Batch, Done, OrderGuard, Produce, Request, RequestError, Writer};
 use super::{Driver, Log, PendingRequest, TurnState};
 
 /// A batch that the state machine has accepted for appending. Consecutive batches are written to
@@ -86,9 +88,29 @@ impl<'a> NewProducerIds<'a> {
             && let Some(guard) = &append.batch.guard
             && !self.first_batches.lock().admit(self.now, guard.batch())
         {
-            return Err(RequestError::UnconfirmedFirstSequence);
+            return Err(RequestError::UnconfirmedSequence);
         }
         Ok(Some(NewProducer { id, holder }))
+    }
+
+    /// The client's error for a batch that the log has refused.
+    fn error_for(
+        &self,
+        error: PrepareError,
+        writer: Writer,
+        guard: Option<&OrderGuard>,
+    ) -> RequestError {
+        if let PrepareError::Producer(ProducerError::OutOfOrderSequence { expected, .. }) = error
+            && needs_check_of_first_sequence(writer)
+            && let Some(guard) = guard
+            && self
+                .first_batches
+                .lock()
+                .awaits_earlier_batch(self.now, guard.batch(), expected)
+        {
+            return RequestError::UnconfirmedSequence;
+        }
+        error.into()
     }
 }
 
@@ -108,7 +130,7 @@ impl PendingAppend {
         match &self.result {
             // After the deadline, the client has received a timeout, and may have sent its retry
             // before this refusal.
-            Some(Err(RequestError::UnconfirmedFirstSequence)) => self.deadline < now,
+            Some(Err(RequestError::UnconfirmedSequence)) => self.deadline < now,
             Some(Err(_)) | None => true,
             Some(Ok(_)) => false,
         }
@@ -322,7 +344,8 @@ fn append_in_one_write(
             Err(PrepareError::GroupFull) if count > 0 => break,
             Err(PrepareError::Backlogged) => break,
             Err(error) => {
-                append.result = Some(Err(error.into()));
+                let (writer, guard) = (append.batch.writer, append.batch.guard.as_ref());
+                append.result = Some(Err(new_producers.error_for(error, writer, guard)));
                 count += 1;
                 break;
             }

@@ -18,7 +18,7 @@ fn send(world: &TestBroker, sequence: i32) -> String {
 }
 
 fn assert_must_be_retried(world: &TestBroker, sequence: i32) {
-    let refusal = RequestError::UnconfirmedFirstSequence.to_string();
+    let refusal = RequestError::UnconfirmedSequence.to_string();
     assert_eq!(send(world, sequence), refusal);
 }
 

@@ -198,6 +198,33 @@ fn a_batch_cannot_overtake_the_first_batch_of_its_producer() {
     assert_eq!(consume(&mut client, "t"), ["first", "second", "forgotten"]);
 }
 
+/// A batch had overtaken a failed one, and was refused as out of order. librdkafka then started a new
+/// epoch, and its retries in other partitions were stored twice.
+#[test]
+fn a_gap_is_reported_only_for_a_retry() {
+    let lab = Lab::start();
+    let mut client = lab.connect(1);
+    client.call(3, &greeting("librdkafka"), |_| ());
+    create_topic(&mut client, "t");
+    for (sequence, expected) in [
+        (0, ErrorCode::None),
+        (2, ErrorCode::NotEnoughReplicas),
+        (1, ErrorCode::None),
+        (2, ErrorCode::None),
+    ] {
+        let records = idempotent(7, sequence, Some(b"overtaken"), wall());
+        assert_eq!(produce(&mut client, "t", -1, &records).0, expected);
+    }
+    for (sequence, expected) in [
+        (0, ErrorCode::None),
+        (5, ErrorCode::NotEnoughReplicas),
+        (5, ErrorCode::OutOfOrderSequenceNumber),
+    ] {
+        let records = idempotent(8, sequence, Some(b"gap"), wall());
+        assert_eq!(produce(&mut client, "t", -1, &records).0, expected);
+    }
+}
+
 /// The leader refused a forgotten `KafkaJS` producer, which names no software. The client then
 /// reused the sequence numbers of its request's other partitions, and lost an acknowledged record.
 #[test]
