@@ -91,7 +91,9 @@ impl Shape {
         let needed_keepers = if is_balancing {
             keepers(from)
         } else {
-            keepers(origin).min(1)
+            // Nobody can know what a node kept that died before it had declared its settings.
+            let is_known = |id: &BrokerId| !agreement::is_undeclared(image, *id);
+            keepers(&origin.iter().copied().filter(is_known).collect()).min(1)
         };
         let faults = [
             (
