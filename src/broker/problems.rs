@@ -93,6 +93,7 @@ impl Broker {
         found.extend(self.replicas.counters().holdings.problems());
         found.extend(cluster::quorum_problems(self, &image));
         found.extend(share::problems::dead_letter_write_problems(self, &image));
+        found.extend(self.security.unknown_groups_problem());
         let activity = self.activity.get().and_then(Weak::upgrade);
         found.extend(activity.and_then(|it| it.lag_problem()));
         let trouble = self.registry_summary().and_then(|it| it.trouble);

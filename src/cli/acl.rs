@@ -3,6 +3,7 @@
 mod add;
 mod check;
 pub(crate) mod dormant;
+pub(crate) mod letters;
 mod list;
 mod remove;
 mod rules;

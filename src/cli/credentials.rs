@@ -31,7 +31,8 @@ use ottla_telemetry::listing::listed;
 
 use self::tokens::Tokens;
 use crate::login::SavedLogin;
-use crate::{profile, say};
+use crate::profile::{self, Profile};
+use crate::say;
 
 pub(super) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 pub(super) const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
@@ -42,7 +43,7 @@ const TOKEN_FILE: &str = "OTTLA_TOKEN_FILE";
 /// The environment variable that sets `ssl.allow.legacy.certificates` for a node.
 const ALLOW_LEGACY: &str = "OTTLA_SSL_ALLOW_LEGACY_CERTIFICATES";
 
-#[derive(clap::Args, Clone, Debug)]
+#[derive(clap::Args, Clone, Debug, Default)]
 pub(super) struct Credentials {
     /// Use this profile instead of the current one; an empty name means no profile
     #[arg(long, value_name = "PROFILE", env = crate::profile::VARIABLE, hide_env_values = true)]
@@ -92,6 +93,9 @@ pub(super) struct Credentials {
     saved_login: Option<String>,
     #[arg(skip)]
     is_loopback: bool,
+    /// The process exits without waiting for its threads.
+    #[arg(skip)]
+    pub(super) is_hurried: bool,
     #[arg(skip)]
     resolved: OnceLock<Arc<Security>>,
 }
@@ -208,6 +212,34 @@ impl Credentials {
         Ok(Arc::clone(self.resolved.get_or_init(|| security)))
     }
 
+    /// Those of a properties file alone.
+    pub(super) fn of_file(path: &Path) -> Self {
+        Self {
+            command_config: Some(path.to_owned()),
+            ..Self::default()
+        }
+    }
+
+    /// Uses the profile's login and its TLS settings, unless these credentials have their own.
+    pub(super) fn with_login_of(self, profile: &Profile) -> Self {
+        if self.command_config.is_some() || self.secret_file.is_some() || self.names_login(None) {
+            return self;
+        }
+        Self {
+            saved_login: Some(profile.name().to_owned()),
+            tls: self.tls || profile.get("tls") == Some("true"),
+            tls_ca: self.tls_ca.or_else(|| profile.path("tls-ca")),
+            ..self
+        }
+    }
+
+    /// The profile that is named, or else the current one.
+    pub(super) fn profile(&self) -> Option<Profile> {
+        let store = profile::Store::find().ok()?;
+        let name = self.profile.clone().or_else(|| store.current().ok()?)?;
+        store.load(&name).ok()
+    }
+
     /// Enables TLS, whether or not the flags ask for it.
     pub(super) fn with_tls(self) -> Self {
         Self { tls: true, ..self }
@@ -249,7 +281,7 @@ impl Credentials {
             .filter(|_| !self.names_login(sasl))
         {
             let login = SavedLogin::of(&profile::Store::find()?.load(profile)?)?;
-            return Ok(Tokens::of_login(login).security(tls));
+            return Ok(Tokens::of_login(login, self.is_hurried).security(tls));
         }
         let chosen = self.chosen_mechanism(sasl)?;
         if chosen == Some(Mechanism::OAuthBearer) {

@@ -20,6 +20,7 @@ use ottla_telemetry::clock;
 use self::http::{Site, Url};
 use super::credentials::Credentials;
 use super::output::{Stdout, classify};
+use super::profile::Profile;
 use super::{Server, message, say, value};
 
 /// The files of the archive other than the dumps, each with the page that it comes from.
@@ -72,6 +73,10 @@ pub(super) async fn run(Command::Bundle(options): Command, server: &Server<'_>) 
         ));
     }
     let mut credentials = *options.credentials;
+    let is_own = |profile: &Profile| options.http.iter().all(|url| url.may_get_login_of(profile));
+    if let Some(profile) = credentials.profile().filter(is_own) {
+        credentials = credentials.with_login_of(&profile);
+    }
     if options.http.iter().any(|url| url.is_https == Some(true)) {
         credentials = credentials.with_tls();
     }

@@ -8,10 +8,13 @@ mod advice;
 mod machine;
 mod replication;
 mod report;
+mod sign_in;
 mod visit;
 
+use std::sync::Arc;
+
 use anyhow::Result;
-use ottla_client::{Client, Cluster, HostPort, Metadata, Topics, if_denied};
+use ottla_client::{Client, Cluster, HostPort, Metadata, Security, Topics, if_denied};
 use ottla_platform::shell::command_for;
 use ottla_telemetry::listing::listed;
 use tokio::task::JoinSet;
@@ -36,10 +39,11 @@ pub(super) struct Options {
 pub(super) async fn run(options: Options) -> Result<()> {
     let connect = &options.reporting.connect;
     let client = connect.client()?;
+    let security = connect.credentials.security()?;
     let bootstrap = connect.bootstrap.clone();
     let mut notes = Notes::default();
     match try_bootstrap(&client, bootstrap, &mut notes).await {
-        Some(entrance) => examine(&client, entrance, &mut notes).await,
+        Some(entrance) => examine(&client, &security, entrance, &mut notes).await,
         None => notes.skip(
             Check::all_except(Check::Connection),
             "no bootstrap address answered",
@@ -97,7 +101,7 @@ async fn try_bootstrap(
     entrance
 }
 
-async fn examine(client: &Client, entrance: Entrance, notes: &mut Notes) {
+async fn examine(client: &Client, security: &Arc<Security>, entrance: Entrance, notes: &mut Notes) {
     let Entrance { address, cluster } = entrance;
     let is_remote = visit::is_loopback(&address).await == Some(false);
     let mut client = client.only(address);
@@ -137,10 +141,13 @@ async fn examine(client: &Client, entrance: Entrance, notes: &mut Notes) {
         notes.append(own);
     }
     let mut setups = Vec::new();
-    for (own, setup) in visits.join_all().await {
+    let mut entries = Vec::new();
+    for (own, setup, entry) in visits.join_all().await {
         notes.append(own);
         setups.push(setup);
+        entries.push(entry);
     }
+    sign_in::check(&entries, &cluster, security, notes).await;
     setups.resize(setups.len().max(cluster.brokers.len()), Setup::default());
     notes.advice = advice::about(&setups)
         .into_iter()

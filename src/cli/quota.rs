@@ -7,7 +7,7 @@ mod set;
 
 use anyhow::Result;
 
-pub(crate) use self::entity::Words;
+pub(crate) use self::entity::{Words, warning_on_group};
 pub(crate) use self::list::all;
 pub(crate) use self::set::alter;
 

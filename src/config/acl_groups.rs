@@ -2,6 +2,7 @@
 //! cannot have them, because all nodes must judge a user alike.
 
 use ottla_metadata::MetadataImage;
+use ottla_metadata::acl::{Acl, Permission};
 
 use crate::key::list_items;
 use crate::listener::conflict;
@@ -19,11 +20,21 @@ pub fn value<'a>(image: &'a MetadataImage, key: &str) -> Option<&'a str> {
     Some(value).filter(|value| !value.is_empty())
 }
 
-/// The claim with the groups of a token, if those count. `issuer` is the token's verified issuer,
-/// and `is_person` says whether the identity provider's rules have admitted it.
-pub fn claim_of<'a>(image: &'a MetadataImage, issuer: &str, is_person: bool) -> Option<&'a str> {
-    let claim = value(image, CLAIM)?;
-    counts(value(image, ISSUERS), issuer, is_person).then_some(claim)
+/// Whether a token's groups count while groups are on. `issuer` is the token's verified issuer, and
+/// `is_person` says whether the identity provider's rules have admitted it.
+pub fn trusts(image: &MetadataImage, issuer: &str, is_person: bool) -> bool {
+    counts(value(image, ISSUERS), issuer, is_person)
+}
+
+/// Whether a principal stands for the members of a group's subgroups, as `Group:/a/*` does.
+pub fn names_subgroups(principal: &str) -> bool {
+    let path = principal.strip_prefix("Group:/");
+    path.is_some_and(|it| it.ends_with("/*"))
+}
+
+/// Whether an ACL would stop nobody without [`Feature::Subgroups`](ottla_metadata::feature::Feature).
+pub fn denies_subgroups(acl: &Acl) -> bool {
+    acl.permission == Permission::Deny && names_subgroups(&acl.principal)
 }
 
 fn counts(issuers: Option<&str>, issuer: &str, is_person: bool) -> bool {

@@ -1,6 +1,8 @@
 //! The `oidc.*` settings: the identity provider through which people sign in, and the listeners
 //! that accept its tokens (decision 0064).
 
+mod allow;
+
 use std::time::Duration;
 
 use url::{Host, Url};
@@ -14,6 +16,7 @@ use crate::security_keys::{
     OIDC_SCOPES, OIDC_USER_CLAIM,
 };
 use crate::{ConfigError, Secret};
+pub use allow::Allow;
 
 /// The secret is also what protects the renewals that people hold.
 const SECRET_BYTES_MIN: usize = 16;
@@ -32,8 +35,8 @@ pub struct ProviderConfig {
     pub issuer: String,
     pub client_id: String,
     pub client_secret: Secret,
-    /// The redirect URI, exactly as the operator has written it.
-    pub console_url: String,
+    /// The redirect URIs, exactly as the operator has written them. There is at least one.
+    pub console_urls: Vec<String>,
     pub allow: Allow,
     /// They include `openid`, and not `offline_access`.
     pub scopes: Vec<String>,
@@ -41,14 +44,6 @@ pub struct ProviderConfig {
     pub proxy: Option<Secret>,
     pub keys_refresh: Duration,
     pub clock_skew: Duration,
-}
-
-/// Who may sign in.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Allow {
-    Everybody,
-    /// Whoever has one of these claims with its value.
-    Matching(Vec<(String, String)>),
 }
 
 /// Parses a URL that may carry codes and tokens: one with HTTPS, or with HTTP on this machine.
@@ -72,6 +67,18 @@ pub fn safe_url(text: &str) -> Result<Url, &'static str> {
     Ok(url)
 }
 
+fn checked_url(key: &ConfigKey, text: String) -> Result<String, ConfigError> {
+    let reason = match safe_url(&text) {
+        Ok(_) if text.contains(char::is_whitespace) || text.matches("://").count() > 1 => {
+            "the value is not one URL: put commas between the URLs of several consoles".to_owned()
+        }
+        Ok(url) if url.query().is_none() => return Ok(text),
+        Ok(_) => "the URL must have no query".to_owned(),
+        Err(reason) => format!("the value {reason}"),
+    };
+    Err(conflict(key, reason))
+}
+
 impl ProviderConfig {
     /// Returns `None` if none of the required settings is given.
     ///
@@ -85,15 +92,7 @@ impl ProviderConfig {
             let reason = format!("{} needs this setting (docs/company-login.md)", given.name);
             settings.value(key).ok_or_else(|| conflict(key, reason))
         };
-        let url = |key: &ConfigKey| {
-            let text = required(key)?;
-            match safe_url(&text) {
-                Ok(url) if url.query().is_none() => Ok(text),
-                Ok(_) => Err(conflict(key, "the URL must have no query".to_owned())),
-                Err(reason) => Err(conflict(key, format!("the value {reason}"))),
-            }
-        };
-        let issuer = url(OIDC_ISSUER)?;
+        let issuer = checked_url(OIDC_ISSUER, required(OIDC_ISSUER)?)?;
         let client_id = required(OIDC_CLIENT_ID)?;
         let secret = required(OIDC_CLIENT_SECRET)?;
         check_password(OIDC_CLIENT_SECRET.name, &secret)?;
@@ -103,8 +102,10 @@ impl ProviderConfig {
             );
             return Err(conflict(OIDC_CLIENT_SECRET, reason));
         }
-        let console_url = url(OIDC_CONSOLE_URL)?;
-        required(OIDC_ALLOW)?;
+        required(OIDC_CONSOLE_URL)?;
+        let console_urls = settings.items(OIDC_CONSOLE_URL).into_iter();
+        let console_urls = console_urls.map(|text| checked_url(OIDC_CONSOLE_URL, text));
+        let allow = Allow::parse(&required(OIDC_ALLOW)?);
         let user_claim = settings.value(OIDC_USER_CLAIM);
         let refresh = security_keys::SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS;
         let skew = security_keys::SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS;
@@ -112,8 +113,8 @@ impl ProviderConfig {
             issuer,
             client_id,
             client_secret: secret.into(),
-            console_url,
-            allow: Allow::parse(&settings.items(OIDC_ALLOW))?,
+            console_urls: console_urls.collect::<Result<_, _>>()?,
+            allow: allow.map_err(|reason| conflict(OIDC_ALLOW, reason))?,
             scopes: scopes(&settings.items(OIDC_SCOPES)),
             user_claim: user_claim
                 .ok_or_else(|| conflict(OIDC_USER_CLAIM, "name a claim".to_owned()))?,
@@ -123,9 +124,10 @@ impl ProviderConfig {
         }))
     }
 
-    /// The host of the console's URL.
-    pub fn console_host(&self) -> Option<String> {
-        Some(Url::parse(&self.console_url).ok()?.domain()?.to_owned())
+    /// The host names in the consoles' URLs.
+    pub fn console_hosts(&self) -> impl Iterator<Item = String> {
+        let urls = self.console_urls.iter();
+        urls.filter_map(|it| Some(Url::parse(it).ok()?.domain()?.to_owned()))
     }
 
     /// Opens the client listeners with OAUTHBEARER to the provider's tokens. `of_nodes` is the
@@ -166,27 +168,6 @@ impl ProviderConfig {
             return Err(conflict(OIDC_CLIENT_ID, reason));
         }
         Ok(())
-    }
-}
-
-impl Allow {
-    fn parse(items: &[String]) -> Result<Self, ConfigError> {
-        if items == ["*"] {
-            return Ok(Self::Everybody);
-        }
-        let pair = |item: &String| {
-            let (claim, value) = item.split_once('=')?;
-            let (claim, value) = (claim.trim(), value.trim());
-            let is_whole = !claim.is_empty() && !value.is_empty() && value != "*";
-            is_whole.then(|| (claim.to_owned(), value.to_owned()))
-        };
-        let pairs: Option<Vec<_>> = items.iter().map(pair).collect();
-        let pairs = pairs.filter(|pairs| !pairs.is_empty());
-        pairs.map(Self::Matching).ok_or_else(|| {
-            let reason = "write CLAIM=VALUE pairs with exact values, such as groups=kafka,hd=example.com, or only * \
-                          for everybody whom the provider knows";
-            conflict(OIDC_ALLOW, reason.to_owned())
-        })
     }
 }
 
@@ -237,6 +218,9 @@ mod tests {
             ("oidc.console.url=http://localhost.example/", "https://"),
             ("oidc.console.url=https://a/#/topics", "fragment"),
             ("oidc.console.url=https://a/?next=b", "query"),
+            ("oidc.console.url=https://a/,http://b/", "https://"),
+            ("oidc.console.url=https://a/;https://b/", "put commas"),
+            ("oidc.console.url=https://a/,", "must not be empty"),
             ("oidc.client.secret=0123456789abcde", "16 bytes"),
             (
                 "oidc.client.secret=${OIDC_CLIENT_SECRET}",

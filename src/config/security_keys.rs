@@ -96,15 +96,16 @@ keys! {
     pub MIRROR_LOGIN_ALLOWLIST = key("mirror.login.allowlist", Kind::List).default("")
         .doc("What mirrors may use on this node to log in at their sources: file:PATH for a file or a directory, env:NAME, and \
               the URLs of token endpoints.");
-    pub(crate) OIDC_ALLOW = key("oidc.allow", Kind::List)
+    pub(crate) OIDC_ALLOW = key("oidc.allow", Kind::String)
         .doc("Who may sign in through oidc.issuer: pairs such as groups=kafka or hd=example.com, of which a token must match one, or \
-              `*` for everybody whom the provider knows.");
+              `*` for everybody whom the provider knows. Put a value with commas in double quotes.");
     pub(crate) OIDC_CLIENT_ID = key("oidc.client.id", Kind::String)
         .doc("The id of this cluster's client at the identity provider. Give each cluster its own client.");
     pub(crate) OIDC_CLIENT_SECRET = key("oidc.client.secret", Kind::Password)
         .doc("The secret of that client, with at least 16 bytes. Changing it signs everybody out when their tokens expire.");
-    pub(crate) OIDC_CONSOLE_URL = key("oidc.console.url", Kind::String)
-        .doc("The URL at which people open the console. Register exactly this text as the client's redirect URI.");
+    pub(crate) OIDC_CONSOLE_URL = key("oidc.console.url", Kind::List)
+        .doc("The URLs of the consoles at which people sign in: one for each node, or that of a load balancer. Register exactly \
+              these texts as the client's redirect URIs.");
     pub(crate) OIDC_ISSUER = key("oidc.issuer", Kind::String)
         .doc("The issuer URL of an OpenID Connect provider, through which people sign in to the console and the command line.");
     pub(crate) OIDC_SCOPES = key("oidc.scopes", Kind::List).default("openid,email,profile")

@@ -16,6 +16,11 @@ use crate::{ConfigError, Layers, Overrides, StaticConfig, share_keys, topic_keys
 /// The group setting that names the dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.key.name;
 
+/// The group setting that makes a dead letter contain its record.
+pub const COPIES_RECORDS: &str = group_keys::ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE
+    .key
+    .name;
+
 /// The topic setting that allows dead letters in a topic.
 pub const TAKES_DEAD_LETTERS: &str = topic_keys::ERRORS_DEADLETTERQUEUE_GROUP_ENABLE.key.name;
 

@@ -163,6 +163,8 @@ features! {
     /// Every broker sends a heartbeat as soon as there is a new controller. That controller
     /// therefore does not elect a replica that has stopped together with its leader.
     PromptHeartbeats: 29, "finding the last leader after a stop without a controller", blocked by [], loses [];
+    /// A member of the group `/a/b` also has the group `/a/*`.
+    Subgroups: 29, "ACLs for subgroups", blocked by [SubgroupDenies], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several usages block a downgrade, the one
@@ -236,6 +238,9 @@ pub enum Usage {
     /// The cluster setting `acl.groups.claim` or `acl.groups.issuers` has a value. After a
     /// downgrade, a Deny for a group would stop nobody.
     AclGroups,
+    /// An ACL denies something to subgroups, such as `Group:/a/*`. After a downgrade, it would stop
+    /// nobody.
+    SubgroupDenies,
 }
 
 impl Feature {
@@ -369,6 +374,7 @@ mod tests {
                 (Feature::OutsiderElections, 29),
                 (Feature::LostDirectories, 29),
                 (Feature::PromptHeartbeats, 29),
+                (Feature::Subgroups, 29),
             ]
         );
         for (feature, constant, level) in released {

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use ottla_client::mirror::{SincePromotion, SyncStatus};
 use ottla_config::acl_groups;
 use ottla_metadata::acl::Acl;
+use ottla_metadata::feature::{Feature, LevelTooLow};
 use ottla_metadata::mirror::{Mirror, MirrorHistory};
 use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
 use ottla_metadata::{MetadataImage, is_internal};
 use ottla_platform::collect::CollectTree as _;
 
-use super::acls::{self, Names, Reach};
+use super::acls::{self, Lack, Names, Reach};
 use super::selection::Selection;
 
 pub(super) type Quota = (QuotaEntity, QuotaKey, QuotaValue);
@@ -26,6 +27,8 @@ pub(super) struct Access {
     pub(super) unknown_quotas: Vec<String>,
     /// Empty for Apache Kafka, whose ACLs for groups match nobody.
     pub(super) group_settings: GroupSettings,
+    /// Whether a member of `/a/b` also has the group `/a/*` there.
+    pub(super) has_subgroups: bool,
 }
 
 /// A cluster's settings for groups in ACLs that have a value.
@@ -50,6 +53,33 @@ pub(super) struct Here<'a> {
 }
 
 impl Access {
+    /// Which groups a user has at the source, but may not have in this cluster.
+    fn lack_in(&self, image: &MetadataImage) -> Option<Lack> {
+        if !self.group_settings.contains_key(acl_groups::CLAIM) {
+            None
+        } else if self.group_settings == group_settings_of(image) {
+            self.lacks_subgroups(image).then_some(Lack::Subgroups)
+        } else {
+            Some(Lack::Groups)
+        }
+    }
+
+    fn lacks_subgroups(&self, image: &MetadataImage) -> bool {
+        self.has_subgroups && !image.supports(Feature::Subgroups)
+    }
+
+    /// Fails if one of the source's Denies for subgroups would stop nobody on a standby, which copies
+    /// either all ACLs or none.
+    pub(super) fn check_subgroups(&self, image: &MetadataImage) -> Result<(), LevelTooLow> {
+        let has_groups = self.group_settings.contains_key(acl_groups::CLAIM);
+        let mut acls = self.acls.iter().flatten();
+        if has_groups && self.lacks_subgroups(image) && acls.any(acl_groups::denies_subgroups) {
+            let refusal = Feature::Subgroups.refusal_of("the source's Denies for subgroups");
+            return Err(refusal.at(image.feature_level()));
+        }
+        Ok(())
+    }
+
     /// Updates the lists of ACLs and quotas in `mirror` and `history` to match the source.
     pub(super) fn copy_into(
         &self,
@@ -60,9 +90,9 @@ impl Access {
     ) {
         if let Some(source) = &self.acls {
             let source = source.iter().collect_tree();
-            let has_groups = self.group_settings.contains_key(acl_groups::CLAIM);
-            let lacks_groups = has_groups && self.group_settings != group_settings_of(here.image);
-            let mut choice = here.reach(mirror, history).choose(&source, lacks_groups);
+            let mut choice = here
+                .reach(mirror, history)
+                .choose(&source, self.lack_in(here.image));
             status.acls = choice.copy_count;
             status.notes.append(&mut choice.notes);
             status.differences.append(&mut choice.differences);

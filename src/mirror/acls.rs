@@ -61,14 +61,37 @@ struct Chosen {
     notes: Vec<String>,
 }
 
+/// The groups that users have at the source, but may not have here.
+#[derive(Clone, Copy)]
+pub(super) enum Lack {
+    Groups,
+    Subgroups,
+}
+
+impl Lack {
+    fn voids(self, acl: &Acl) -> bool {
+        match self {
+            Self::Groups => acl.permission == Permission::Deny && is_for_group(acl),
+            Self::Subgroups => ottla_config::acl_groups::denies_subgroups(acl),
+        }
+    }
+
+    const fn cure(self) -> &'static str {
+        match self {
+            Self::Groups => {
+                "give acl.groups.claim and acl.groups.issuers the values that the source has"
+            }
+            Self::Subgroups => "run `ottla cluster upgrade`",
+        }
+    }
+}
+
 impl Reach<'_> {
-    /// Chooses the ACLs for one sync. `lacks_groups` says that users have groups at the source which
-    /// they may not have here.
-    pub(super) fn choose(&self, source: &BTreeSet<&Acl>, lacks_groups: bool) -> Choice {
-        let is_void =
-            |acl: &&Acl| lacks_groups && acl.permission == Permission::Deny && is_for_group(acl);
+    /// Chooses the ACLs for one sync.
+    pub(super) fn choose(&self, source: &BTreeSet<&Acl>, lack: Option<Lack>) -> Choice {
+        let is_void = |acl: &&Acl| lack.is_some_and(|it| it.voids(acl));
         let void_denies: Vec<_> = source.iter().copied().filter(is_void).collect();
-        let copies = self.copies(source, &void_denies);
+        let copies = self.copies(source, &void_denies, lack.map_or("", Lack::cure));
         let remains = self.remains(source, &copies.acls);
         let needed = copies
             .acls
@@ -130,7 +153,7 @@ impl Reach<'_> {
     }
 
     /// Returns the copies of the source's ACLs that should apply here.
-    fn copies(&self, source: &BTreeSet<&Acl>, void_denies: &[&Acl]) -> Chosen {
+    fn copies(&self, source: &BTreeSet<&Acl>, void_denies: &[&Acl], cure: &str) -> Chosen {
         let mut chosen = Chosen::default();
         // Process the Allows first, because they determine the topics that a Deny must cover.
         for permission in [Permission::Allow, Permission::Deny] {
@@ -149,8 +172,7 @@ impl Reach<'_> {
                 let mut copies = verdict.into_copies(acl);
                 if let Some(deny) = self.withhold(&mut copies, void_denies) {
                     chosen.notes.push(format!(
-                        "the ACL \"{acl}\" is not copied where \"{deny}\" limits it, because that would stop nobody here: give \
-                         acl.groups.claim and acl.groups.issuers the values that the source has"
+                        "the ACL \"{acl}\" is not copied where \"{deny}\" limits it, because that would stop nobody here: {cure}"
                     ));
                 }
                 chosen.acls.extend(copies);

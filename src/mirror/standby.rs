@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use ottla_client::Metadata;
 use ottla_client::mirror::Receipt;
 use ottla_config::registry;
+use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{
     Mirror, MirrorChange, MirrorOptions, MirrorState, Site, StandbyChange, Standing,
 };
@@ -49,6 +50,7 @@ impl Syncer<'_> {
         let mut access = self.source.access(options).await?;
         if let Some(inventory) = &self.inventory {
             access.group_settings.clone_from(&inventory.acl_groups);
+            access.has_subgroups = Feature::Subgroups.exists_at(inventory.level);
         }
         Ok(access)
     }
@@ -162,6 +164,7 @@ impl Syncer<'_> {
             facts = rules::acl_facts(image, acls, own_principal.as_deref());
         }
         rules::add_group_settings(&mut facts, image, &original.access.group_settings)
+            .and_then(|()| original.access.check_subgroups(image))
             .map_err(|refusal| anyhow!("{refusal}"))?;
         if let Some(quotas) = &original.access.quotas {
             facts.extend(rules::quota_facts(image, quotas));

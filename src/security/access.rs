@@ -8,6 +8,7 @@
 
 mod denials;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,13 +16,14 @@ use ottla_config::security::AuthorizerConfig;
 use ottla_config::{SecurityConfig, acl_groups};
 use ottla_metadata::acl::Operation;
 use ottla_metadata::feature::Feature;
-use ottla_metadata::{MetadataImage, Publisher};
+use ottla_metadata::{ImageVersion, MetadataImage, Publisher};
 use ottla_platform::sync::Mutex;
 
 use ottla_telemetry::clock;
 use serde::{Deserialize, Serialize};
 
-use super::authorizer::{Authorizer, Caller, Resource, Verdict};
+use super::authorizer::{Authorizer, Caller, LetterRoute, Resource, Verdict};
+use super::groups::{self, GroupRules};
 use super::{principal, shortened};
 use denials::{Denials, LogAction};
 
@@ -66,6 +68,16 @@ pub struct AccessStatus {
     /// Whether the cluster's settings name a claim with groups, and an issuer whose groups count.
     #[serde(default)]
     pub has_groups: bool,
+    /// Release 0.1.7 does not report them.
+    #[serde(default)]
+    pub group_rules: GroupRules,
+}
+
+/// The answers of [`Access::dead_letter_eavesdropper`] by one version of the metadata.
+#[derive(Debug, Default)]
+struct Eavesdroppers {
+    version: Option<ImageVersion>,
+    by_route: BTreeMap<LetterRoute, Option<String>>,
 }
 
 /// One for each node.
@@ -77,6 +89,7 @@ pub struct Access {
     has_provider: bool,
     metadata: Publisher,
     denials: Mutex<Denials>,
+    eavesdroppers: Mutex<Eavesdroppers>,
     is_loaded: AtomicBool,
 }
 
@@ -88,6 +101,7 @@ impl Access {
             has_provider: config.provider.is_some(),
             metadata,
             denials: Mutex::default(),
+            eavesdroppers: Mutex::default(),
             is_loaded: AtomicBool::new(false),
         }
     }
@@ -163,16 +177,28 @@ impl Access {
     }
 
     /// See [`Authorizer::dead_letter_eavesdropper`].
-    pub fn dead_letter_eavesdropper(
-        &self,
-        group: &str,
-        source: &str,
-        letters: &str,
-    ) -> Option<String> {
+    pub fn dead_letter_eavesdropper(&self, route: &LetterRoute) -> Option<String> {
         let image = self.metadata.load();
         let config = self.config.as_ref().filter(|_| is_enforced(&image))?;
-        let has_groups = acl_groups::value(&image, acl_groups::CLAIM).is_some();
-        authorizer(config, &image).dead_letter_eavesdropper(group, source, letters, has_groups)
+        let version = Some(image.version());
+        let known = self.eavesdroppers.lock();
+        if let Some(found) = known
+            .by_route
+            .get(route)
+            .filter(|_| known.version == version)
+        {
+            return found.clone();
+        }
+        drop(known);
+        let found =
+            authorizer(config, &image).dead_letter_eavesdropper(route, GroupRules::of(&image));
+        let mut known = self.eavesdroppers.lock();
+        if known.version != version {
+            known.version = version;
+            known.by_route.clear();
+        }
+        known.by_route.insert(route.clone(), found.clone());
+        found
     }
 
     fn decide(
@@ -221,12 +247,13 @@ impl Access {
             resource,
             ..
         } = denial;
-        let groups = Some(caller.groups).filter(|it| !it.is_empty());
+        let note = groups::why_unknown(caller.groups);
+        let groups = Some(groups::names(caller.groups)).filter(|it| !it.is_empty());
         let groups = groups.map(tracing::field::debug);
         match action {
             LogAction::Nothing => {}
             LogAction::Denial if is_enforced => {
-                tracing::info!(?principal, %address, %operation, ?resource, groups, "denied: {verdict}");
+                tracing::info!(?principal, %address, %operation, ?resource, groups, note, "denied: {verdict}");
             }
             LogAction::Denial => {
                 tracing::info!(?principal, %address, %operation, ?resource, "this request will be denied after `ottla cluster upgrade`");
@@ -265,6 +292,7 @@ impl Access {
             knows_nodes: Some(self.knows_nodes),
             has_groups: acl_groups::value(&image, acl_groups::CLAIM).is_some()
                 && (self.has_provider || acl_groups::value(&image, acl_groups::ISSUERS).is_some()),
+            group_rules: GroupRules::of(&image),
         };
         (status, denials.remembered().cloned().collect())
     }

@@ -14,16 +14,17 @@ use ottla_config::security::AuditTarget;
 use ottla_platform::sync::Mutex;
 use ottla_telemetry::clock;
 use ottla_telemetry::problems::{Code, Problem, Reporter};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
-use super::SetupError;
 use super::worker::Worker;
+use super::{SetupError, groups};
 
 /// One thing that somebody did, or tried to do.
 #[derive(Clone, Debug, Serialize)]
 pub struct Act<'a> {
     pub principal: &'a str,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    /// The entries of its [`Groups`](groups::Groups), of which only the names are written.
+    #[serde(skip_serializing_if = "has_no_names", serialize_with = "write_names")]
     pub groups: &'a [String],
     /// The client's `host:port`.
     pub address: String,
@@ -39,6 +40,14 @@ pub struct Act<'a> {
     pub allowed: bool,
     /// Kafka's name of the error; null if it was carried out.
     pub error: Option<&'a str>,
+}
+
+fn has_no_names(entries: &[String]) -> bool {
+    groups::names(entries).is_empty()
+}
+
+fn write_names<S: Serializer>(entries: &[String], out: S) -> Result<S::Ok, S::Error> {
+    groups::names(entries).serialize(out)
 }
 
 #[derive(Serialize)]

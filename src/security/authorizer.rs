@@ -8,7 +8,8 @@
 //! 4. A resource that no ACL covers, whoever it is for, is open only with
 //!    `allow.everyone.if.no.acl.found`.
 //!
-//! Unlike in Kafka, the ACLs of a caller's groups count like its own.
+//! Unlike in Kafka, the ACLs of a caller's groups count like its own. So do the Denies for a group
+//! that it may have, and those for its email address in lower case.
 
 mod dead_letters;
 
@@ -23,7 +24,9 @@ use ottla_metadata::acl::{
 use ottla_metadata::image::AclsImage;
 use ottla_metadata::schemas::{is_about_subjects, topic_of_subject};
 
+use super::groups;
 use super::principal::{self, EVERYBODY, GROUP};
+pub use dead_letters::LetterRoute;
 
 /// What a request is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +60,7 @@ impl fmt::Display for Resource<'_> {
 pub struct Caller<'a> {
     pub principal: &'a str,
     pub address: IpAddr,
-    /// Sorted names, without `Group:`.
+    /// The entries of its [`Groups`](groups::Groups).
     pub groups: &'a [String],
 }
 
@@ -65,7 +68,7 @@ impl Caller<'_> {
     /// Whether the ACLs of this principal apply to the caller.
     pub fn is(&self, principal: &str) -> bool {
         let is_member = |name| {
-            self.groups
+            groups::names(self.groups)
                 .binary_search_by(|it| it.as_str().cmp(name))
                 .is_ok()
         };
@@ -188,15 +191,34 @@ impl<'a> Authorizer<'a> {
 
 /// Those of a list sorted by principal that are about the caller.
 fn of_caller<'a>(acls: &'a [Acl], caller: Caller<'_>) -> impl Iterator<Item = &'a Acl> {
-    let about = [caller.principal, EVERYBODY]
-        .into_iter()
-        .flat_map(move |principal| {
-            let first = acls.partition_point(|acl| acl.principal.as_str() < principal);
-            let from = acls.iter().skip(first);
-            from.take_while(move |acl| acl.principal == principal)
-        });
-    let about = about.chain(of_groups(acls, caller.groups));
+    let certain = of_principal(acls, caller.principal)
+        .iter()
+        .chain(of_principal(acls, EVERYBODY))
+        .chain(of_groups(acls, groups::names(caller.groups)));
+    let lower_case = lower_case_address(caller.principal).map(|it| of_principal(acls, &it));
+    let doubted = groups::has_doubts(caller.groups).then_some(acls);
+    let doubted = doubted.into_iter().flatten().filter(move |acl| {
+        principal::group_name(&acl.principal)
+            .is_some_and(|it| groups::is_in_doubt(caller.groups, it))
+    });
+    let possible = lower_case.into_iter().flatten().chain(doubted);
+    let about = certain.chain(possible.filter(|acl| acl.permission == Permission::Deny));
     about.filter(move |acl| is_from(&acl.host, caller.address))
+}
+
+fn of_principal<'a>(acls: &'a [Acl], principal: &str) -> &'a [Acl] {
+    let first = acls.partition_point(|acl| acl.principal.as_str() < principal);
+    let from = acls.split_at(first).1;
+    let count = from.iter().take_while(|acl| acl.principal == principal);
+    from.split_at(count.count()).0
+}
+
+/// The principal in lower case, if it is named by an email address that is not. A provider may
+/// capitalise an address otherwise than the operator expects.
+pub fn lower_case_address(principal: &str) -> Option<String> {
+    let name = principal::user_name(principal)?;
+    let is_capitalised = name.contains('@') && name.bytes().any(|it| it.is_ascii_uppercase());
+    is_capitalised.then(|| principal::of_user(&name.to_ascii_lowercase()).to_string())
 }
 
 /// Those of a list sorted by principal that are about one of the sorted groups. Each list skips

@@ -137,8 +137,9 @@ impl Issuer {
             let update = timeout_at(arrival + KEY_WITHIN, updates.changed());
             if has_failed || update.await.is_err() {
                 return Err(LoginError::Undecided(Refusal(format!(
-                    "the token cannot be verified, because its key could not be loaded from {}",
-                    self.source
+                    "the token cannot be verified, because its key could not be loaded from {}{}",
+                    self.source,
+                    self.source.proxy_advice()
                 ))));
             }
         }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use ottla_config::Secret;
 use ottla_config::sasl::ClientCredentials;
+use reqwest::StatusCode;
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::redirect::Policy;
-use reqwest::{RequestBuilder, StatusCode};
 use serde_json::Value;
 
 use super::http::{HttpError, Route};
@@ -28,29 +28,37 @@ const REFUSALS: [&str; 6] = [
 ];
 
 /// Why a token endpoint has not granted a request.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 pub(crate) enum EndpointError {
-    #[error(transparent)]
-    Http(#[from] HttpError),
-    #[error("the server responded with HTTP status {status}{}", code.map(|it| format!(" ({it})")).unwrap_or_default())]
-    Status {
-        status: StatusCode,
-        /// One of [`REFUSALS`].
-        code: Option<&'static str>,
-    },
+    #[error("{error}{advice}")]
+    Http { error: HttpError, advice: String },
+    #[error("the server responded with HTTP status {status}{}", known(answer).map(|it| format!(" ({it})")).unwrap_or_default())]
+    Status { status: StatusCode, answer: Value },
+}
+
+/// A3: the answer could repeat a secret.
+impl std::fmt::Debug for EndpointError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{self}")
+    }
+}
+
+fn known(answer: &Value) -> Option<&'static str> {
+    REFUSALS.into_iter().find(|code| answer["error"] == *code)
 }
 
 impl EndpointError {
-    pub(crate) const fn code(&self) -> Option<&'static str> {
-        match self {
-            Self::Http(_) => None,
-            Self::Status { code, .. } => *code,
-        }
+    fn on_route(route: &Route, error: HttpError) -> Self {
+        let advice = match error {
+            HttpError::Tls(_) | HttpError::TooLarge(_) => String::new(),
+            _ => route.proxy_advice(),
+        };
+        Self::Http { error, advice }
     }
 
     pub(crate) fn is_outage(&self) -> bool {
         match self {
-            Self::Http(error) => !matches!(error, HttpError::Tls(_)),
+            Self::Http { error, .. } => !matches!(error, HttpError::Tls(_)),
             Self::Status { status, .. } => {
                 status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
             }
@@ -97,8 +105,8 @@ async fn request_token(
         }
     });
     let route = Route::new(Some(&client.tls), client.proxy.as_ref())?;
-    let request = post(&route, &client.url)?.basic_auth(id, Some(secret));
-    let answer = send_form(request, &form).await?;
+    let basic = Some((id, secret));
+    let answer = send_form(&route, &client.url, basic, &form, FETCH_WITHIN).await?;
     let token = answer["access_token"]
         .as_str()
         .ok_or("the response has no access_token")?;
@@ -115,28 +123,37 @@ pub(crate) fn encoded(text: &str) -> String {
     form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
-pub(crate) fn post(route: &Route, url: &str) -> Result<RequestBuilder, EndpointError> {
-    Ok(route.client(Policy::none(), FETCH_WITHIN)?.post(url))
-}
-
-/// Returns the JSON of a successful response, which is null if it has none.
+/// Returns the JSON of a successful response, which is null if it has none. `basic` has the user and
+/// the password for the header.
 pub(crate) async fn send_form(
-    request: RequestBuilder,
+    route: &Route,
+    url: &str,
+    basic: Option<(String, String)>,
     form: &[(&str, &str)],
+    within: Duration,
 ) -> Result<Value, EndpointError> {
     let form = form_urlencoded::Serializer::new(String::new())
         .extend_pairs(form)
         .finish();
-    let request = request
-        .header(ACCEPT, "application/json")
-        .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-        .body(form);
-    let response = request.send().await.map_err(HttpError::from)?;
-    let status = response.status();
-    let answer: Value = serde_json::from_slice(&Route::body(response).await?).unwrap_or_default();
+    let exchange = async {
+        let mut request = route
+            .client(Policy::none(), within)?
+            .post(url)
+            .header(ACCEPT, "application/json")
+            .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
+            .body(form);
+        if let Some((user, password)) = basic {
+            request = request.basic_auth(user, Some(password));
+        }
+        let response = request.send().await?;
+        Ok((response.status(), Route::body(response).await?))
+    };
+    let (status, body) = exchange
+        .await
+        .map_err(|error| EndpointError::on_route(route, error))?;
+    let answer = serde_json::from_slice(&body).unwrap_or_default();
     if status.is_success() {
         return Ok(answer);
     }
-    let code = REFUSALS.into_iter().find(|code| answer["error"] == *code);
-    Err(EndpointError::Status { status, code })
+    Err(EndpointError::Status { status, answer })
 }

@@ -2,11 +2,12 @@
 //! and stores no login: a person's credential is the provider's ID token, which every node verifies.
 //!
 //! `rules` decides who gets in, `exchange` gets the tokens, and `seal` protects the refresh token
-//! that a person keeps. `discovery` finds the endpoints, and `probe` looks for mistakes in the
-//! client's registration.
+//! that a person keeps. `discovery` finds the endpoints, `failure` explains the provider's refusals,
+//! and `probe` looks for mistakes in the client's registration.
 
 pub(crate) mod discovery;
 mod exchange;
+mod failure;
 mod probe;
 mod rules;
 mod seal;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 
 use ottla_config::oidc::ProviderConfig;
 use ottla_config::sasl::TokenConfig;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use super::SetupError;
 use super::jwks::{Issuer, Source};
@@ -24,8 +25,8 @@ use super::node_secret::NodeSecret;
 use super::token::{Claims, Unverified};
 use super::users::{Identity, LoginError};
 use discovery::Discovery;
-pub use exchange::{Grant, Holder, SignInError, challenge_of};
-pub(super) use rules::check_application_name;
+pub use exchange::{Attempt, Grant, Holder, Revocation, SignInError, challenge_of};
+pub(super) use rules::{check_application_name, may_name_person};
 use seal::Seals;
 
 /// How many codes the node exchanges at a time. Anybody can send one.
@@ -44,6 +45,8 @@ pub struct Provider {
     renewal_turns: Semaphore,
     /// Tells the probe that an exchange has failed through no fault of the person.
     suspicion: Notify,
+    /// Why the last sign-in or renewal has failed, if a stranger cannot have caused that.
+    last_failure: watch::Sender<Option<String>>,
 }
 
 impl Provider {
@@ -70,12 +73,13 @@ impl Provider {
             code_turns: Semaphore::new(CODES_AT_ONCE),
             renewal_turns: Semaphore::new(RENEWALS_AT_ONCE),
             suspicion: Notify::new(),
+            last_failure: watch::Sender::new(None),
         }))
     }
 
-    /// The only address to which the provider sends codes.
-    pub fn console_url(&self) -> &str {
-        &self.config.console_url
+    /// The only addresses to which the provider sends codes.
+    pub fn console_urls(&self) -> &[String] {
+        &self.config.console_urls
     }
 
     /// Whether the token claims to be a person's. No other issuer may then judge it.

@@ -9,12 +9,14 @@ use ottla_config::security::{HTTP_LISTENER, ListenerSecurity};
 use ottla_config::tls::{ClientAuth, QUORUM_CHOICES, Store, TlsConfig};
 use ottla_config::{NodeConfig, Overrides, SecurityConfig};
 use ottla_metadata::Publisher;
+use ottla_telemetry::clock;
 use ottla_telemetry::facts::Certificate;
-use ottla_telemetry::problems::Problems;
+use ottla_telemetry::problems::{Problem, Problems};
 
 use super::access::Access;
 use super::audit::AuditLog;
 use super::client::{ClientSecurity, Login};
+use super::groups::UnknownGroups;
 use super::jwks::{Issuer, Source};
 use super::node_secret::NodeSecret;
 use super::policy::{Admitted, Encryption, Policy};
@@ -56,6 +58,7 @@ struct Builder<'a> {
     /// Where the issuers' keys are saved.
     directory: &'a Path,
     provider: Option<Arc<Provider>>,
+    unknown_groups: Arc<UnknownGroups>,
     issuers: Vec<Arc<Issuer>>,
     renewal: Renewal,
     /// Follows certificates and keys; started when the first is loaded.
@@ -89,6 +92,7 @@ impl Security {
             secret: NodeSecret::of_node(config)?.map(Arc::new),
             directory: &node.metadata_dir,
             provider: None,
+            unknown_groups: Arc::default(),
             issuers: Vec::new(),
             renewal: Renewal::new(node, metadata.clone()),
             reloader: None,
@@ -160,6 +164,13 @@ impl Security {
         let mut all = self.listeners.iter().map(|it| &it.users);
         let accepting = all.find(|it| it.config.accepts_provider)?;
         accepting.provider.as_deref()
+    }
+
+    /// The problem that a recent token has not said which groups its user has.
+    pub fn unknown_groups_problem(&self) -> Option<Problem> {
+        let users = &self.http.users;
+        let image = users.metadata.image();
+        users.unknown_groups.problem(&image, clock::mono())
     }
 
     /// Whether a listener lacks all keys of its issuer, and clients have no other way to log in.
@@ -265,6 +276,8 @@ impl Builder<'_> {
             self.follow(&provider.issuer)?;
             let probing = provider.clone().keep_probing(self.problems.reporter());
             keep(&mut self.reloader, probing)?;
+            let reporting = provider.clone().report_failures(self.problems.reporter());
+            keep(&mut self.reloader, reporting)?;
         }
         self.provider = Some(provider);
         Ok(())
@@ -298,6 +311,7 @@ impl Builder<'_> {
             node_secret: self.secret.clone(),
             metadata: self.metadata.clone(),
             offered_hashes: offered_hashes.collect(),
+            unknown_groups: self.unknown_groups.clone(),
         };
         let has_hard_work =
             listener.tls.is_some() || users.mechanisms().any(|one| one == Mechanism::Plain);

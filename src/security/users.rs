@@ -12,6 +12,7 @@ use ottla_metadata::Publisher;
 use ottla_metadata::credential::ScramHash;
 use subtle::ConstantTimeEq as _;
 
+use super::groups::UnknownGroups;
 use super::jwks::Issuer;
 use super::messages::{Bearer, Plain};
 use super::node_secret::{self, NodeSecret};
@@ -121,6 +122,8 @@ pub struct Users {
     pub(super) metadata: Publisher,
     /// The SCRAM mechanisms that any client listener of this node offers.
     pub(super) offered_hashes: BTreeSet<ScramHash>,
+    /// All listeners of a node share it.
+    pub(super) unknown_groups: Arc<UnknownGroups>,
 }
 
 impl Users {
@@ -324,7 +327,7 @@ impl Users {
     /// # Errors
     /// The token's groups cannot be read whole, so its session must end.
     pub fn update_groups(&self, identity: &mut Identity) -> Result<bool, Refusal> {
-        identity.update_groups(&self.metadata.load())
+        identity.update_groups(&self.metadata.load(), &self.unknown_groups)
     }
 
     pub(super) async fn verify(&self, token: &Unverified<'_>) -> Result<Identity, LoginError> {

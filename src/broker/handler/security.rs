@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use ottla_controller::ControllerError;
 use ottla_controller::command::SecurityError;
 use ottla_security::access::is_enforced;
+use ottla_security::groups;
 use ottla_wire::error_code::ErrorCode;
 
 use crate::admin::ControllerCallError;
@@ -62,10 +63,15 @@ pub(super) fn check_cluster_access(cx: &Context, operation: Operation) -> Result
     if authorize(cx, operation, Resource::Cluster) {
         return Ok(());
     }
-    let message = format!(
-        "{} may not {operation} the cluster.",
-        cx.connection.principal
-    );
+    let principal = &cx.connection.principal;
+    let message = if groups::are_unknown(&cx.connection.groups()) {
+        format!(
+            "{principal} may not {operation} the cluster: {}.",
+            groups::WHY_UNKNOWN
+        )
+    } else {
+        format!("{principal} may not {operation} the cluster.")
+    };
     Err(Failure::new(ErrorCode::ClusterAuthorizationFailed, message))
 }
 

@@ -15,6 +15,7 @@ use ottla_config::share::{DeadLetterConfig, TAKES_DEAD_LETTERS};
 use ottla_coordinator::share::DeadLetters;
 use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_platform::shell::command_for;
+use ottla_security::authorizer::LetterRoute;
 use ottla_security::shortened;
 use ottla_storage::LeaderEpoch;
 use ottla_storage::pace::Backoff;
@@ -37,7 +38,7 @@ use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
 use crate::handler::create_topics::{request_auto_creation, topic_with_defaults};
 use crate::partitions;
-use compose::{DeadLetterBatch, DeadLetterBatchBuilder};
+use compose::{Copying, DeadLetterBatch, DeadLetterBatchBuilder};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -158,13 +159,13 @@ async fn write_one_batch(
     let limits =
         TopicConfig::resolve(&broker.config_layers(&image, image.topic_overrides(topic.id())));
     let mut source = None;
-    if config.copies_record {
-        check_copying_does_not_bypass_acls(
-            broker,
-            share_partition.group.as_str(),
-            replica.topic(),
-            &config.topic,
-        )?;
+    let group = share_partition.group.as_str();
+    let copying = match reason_to_withhold_copies(broker, group, replica.topic(), &config) {
+        Some(_) => Copying::Withheld,
+        None if config.copies_record => Copying::On,
+        None => Copying::Off,
+    };
+    if copying == Copying::On {
         let unreadable = |code| format!("their records cannot be read ({code})");
         let led = partitions::await_leader_view(cx, replica, LeaderEpoch::ZERO)
             .await
@@ -197,7 +198,7 @@ async fn write_one_batch(
         topic: replica.topic().clone(),
         partition: replica.key().partition.get(),
         letters: letters.clone(),
-        copies_record: config.copies_record,
+        copying,
         policy: ottla_replica::batch_policy(&limits),
         now: clock::wall(),
     };
@@ -240,27 +241,24 @@ async fn write_one_batch(
     })
 }
 
-/// Checks that records of the topic `source` may be copied to the dead-letter topic `letters`.
-/// Fails if that would disclose them to a principal that may not read `source` (invariant A1). See
-/// `Authorizer::dead_letter_eavesdropper` for the exact rule and its exception.
-///
-/// The check is repeated for each batch of letters, because a group can subscribe to a new source
-/// topic at any time.
-fn check_copying_does_not_bypass_acls(
+/// Says who would read a copy of the records of `source` in their letters, but may not read the
+/// records themselves (invariant A1). `None` if nobody would, or if the group wants no copies.
+pub(super) fn reason_to_withhold_copies(
     broker: &Broker,
     group: &str,
     source: &str,
-    letters: &str,
-) -> Result<(), String> {
-    let access = &broker.security.access;
-    let Some(principal) = access.dead_letter_eavesdropper(group, source, letters) else {
-        return Ok(());
+    config: &DeadLetterConfig,
+) -> Option<String> {
+    if config.topic.is_empty() || !config.copies_record {
+        return None;
+    }
+    let route = LetterRoute {
+        group: group.to_owned(),
+        source: source.to_owned(),
+        letters: config.topic.clone(),
     };
-    Err(format!(
-        "{} may read topic {letters}, but not topic {source}. Allow it to read {source}, or change the dead-letter topic or its \
-         ACLs so that it cannot read the letters",
-        shortened(&principal)
-    ))
+    let eavesdropper = broker.security.access.dead_letter_eavesdropper(&route)?;
+    Some(route.consequence(&eavesdropper))
 }
 
 /// Removes all offsets at or above `end` from `letters`.

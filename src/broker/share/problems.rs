@@ -1,4 +1,4 @@
-//! Finds the share groups whose dead letters cannot be written.
+//! Finds the share groups whose dead letters cannot be written, or lack their records.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_security::shortened;
 use ottla_telemetry::problems::{Code, Problem};
 
-use super::dead_letters::{dead_letter_config, find_and_check_topic};
+use super::dead_letters::{dead_letter_config, find_and_check_topic, reason_to_withhold_copies};
 use crate::Broker;
 
 /// Reports a problem for each group whose settings prevent it from writing dead letters. Only the
@@ -62,6 +62,29 @@ pub(crate) fn dead_letter_write_problems(broker: &Broker, image: &MetadataImage)
     unexplained
         .map(|(group, reason)| dead_letter_problem(group, reason))
         .collect()
+}
+
+/// The problem of a share group that would leave the records of `source` out of their dead letters.
+pub(super) fn withheld_copies_problem(
+    broker: &Broker,
+    group: &str,
+    source: &str,
+) -> Option<Problem> {
+    let config = dead_letter_config(broker, &broker.metadata.load(), group);
+    let reason = reason_to_withhold_copies(broker, group, source, &config)?;
+    let message = format!("share group {} {reason}", shortened(group));
+    Some(Problem::new(Code::DeadLettersWithheld, message).affecting("group", [group]))
+}
+
+/// The same as a message for a client.
+pub(super) fn withheld_copies_message(
+    broker: &Broker,
+    group: &str,
+    source: &str,
+) -> Option<String> {
+    let config = dead_letter_config(broker, &broker.metadata.load(), group);
+    let reason = reason_to_withhold_copies(broker, group, source, &config)?;
+    Some(format!("The group {reason}."))
 }
 
 /// Returns the reason if the settings prevent the group from writing dead letters.

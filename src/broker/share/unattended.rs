@@ -3,14 +3,19 @@
 //!
 //! A partition's leader does this work, but a new leader does not know which groups read the
 //! partition. So each group coordinator periodically tells the leaders which partitions have such
-//! work pending.
+//! work pending. It also reports the groups whose letters would lack their records, because only it
+//! knows which topics an idle group reads.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_coordinator::group::names::GroupId;
 use ottla_coordinator::group::share::FetchShareOffsets;
 use ottla_coordinator::share::Progress;
+use ottla_metadata::TopicId;
+use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::problems::Problem;
 use ottla_wire::api::ApiKey;
 
 use super::{inspect, problems, rules_of_group};
@@ -19,6 +24,9 @@ use crate::context::Context;
 
 const PENDING_WORK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The topics that each share group reads.
+type Sources = BTreeMap<GroupId, BTreeSet<TopicId>>;
+
 impl Broker {
     /// Periodically checks the share groups that this broker coordinates for pending dead letters
     /// and retry delays, and notifies the partitions' leaders. A new leader would otherwise not
@@ -26,6 +34,8 @@ impl Broker {
     pub async fn attend_share_groups(self: Arc<Self>) {
         let mut version = None;
         let mut groups = Vec::new();
+        let mut sources = Sources::new();
+        let mut reporter = self.problem_list().reporter();
         loop {
             tokio::time::sleep(PENDING_WORK_CHECK_INTERVAL).await;
             let image = self.metadata.image();
@@ -38,17 +48,44 @@ impl Broker {
                     rules.has_dead_letters || !rules.retry_delay.is_zero()
                 });
             }
+            let mut earlier = std::mem::take(&mut sources);
             for group in &groups {
-                notify_leaders_of_pending_work(&self, group.clone()).await;
+                let topics = notify_leaders_of_pending_work(&self, group.clone()).await;
+                let topics = topics.or_else(|| earlier.remove(group));
+                sources.insert(group.clone(), topics.unwrap_or_default());
+            }
+            let broker = self.clone();
+            let asked = sources.clone();
+            let check = move || withheld_copies_problems(&broker, &asked);
+            if let Ok(found) = tokio::task::spawn_blocking(check).await {
+                reporter.replace(found, Vec::new());
             }
         }
     }
 }
 
+fn withheld_copies_problems(broker: &Broker, sources: &Sources) -> Vec<Problem> {
+    let image = broker.metadata.image();
+    let mut found = Vec::new();
+    for (group, topics) in sources {
+        for topic in topics.iter().filter_map(|id| image.topics().by_id(*id)) {
+            found.extend(problems::withheld_copies_problem(
+                broker,
+                group.as_str(),
+                topic.name(),
+            ));
+        }
+    }
+    found
+}
+
 /// Finds the partitions in which the share group has pending dead letters or retries, and notifies
-/// their leaders. Returns `None` if a step fails or times out. The caller can ignore that, because
-/// it calls this function again periodically.
-async fn notify_leaders_of_pending_work(broker: &Arc<Broker>, group: GroupId) -> Option<()> {
+/// their leaders. Returns the topics that the group reads, or `None` if a step fails or times out.
+/// The caller can ignore a failure, because it calls this function again periodically.
+async fn notify_leaders_of_pending_work(
+    broker: &Arc<Broker>,
+    group: GroupId,
+) -> Option<BTreeSet<TopicId>> {
     let (partition, _) = broker
         .coordinators
         .locate(&broker.metadata.load(), group.as_str())?;
@@ -59,9 +96,10 @@ async fn notify_leaders_of_pending_work(broker: &Arc<Broker>, group: GroupId) ->
         .await
         .ok()?
         .ok()?;
+    let topics = offsets.keys().map(|(topic, _)| *topic).collect_tree();
     offsets.retain(|_, it| it.progress.as_ref().is_some_and(Progress::has_work));
     if offsets.is_empty() {
-        return Some(());
+        return Some(topics);
     }
     let keys = offsets
         .keys()
@@ -72,5 +110,6 @@ async fn notify_leaders_of_pending_work(broker: &Arc<Broker>, group: GroupId) ->
         let cx = Context::for_internal_request(own, core, ApiKey::InspectSharePartitions);
         inspect::ask_leaders_for_partition_state(&cx, &group, keys, false, &|_| true).await;
     };
-    broker.long_requests.run_job(work).await
+    broker.long_requests.run_job(work).await?;
+    Some(topics)
 }

@@ -119,8 +119,9 @@ pub(super) fn warn_of_incomplete_dead_letter(
             group,
             partition,
             offset,
-            "a dead letter lacks the value of its record, because the record is too large for the dead-letter topic or was deleted. \
-             Raise max.message.bytes of that topic. `ottla group redrive` can send the record back while its own topic retains it"
+            "a dead letter lacks the value of its record, because the record is too large for the dead-letter topic, was deleted, \
+             or would be disclosed. Raise max.message.bytes of that topic, or see `ottla cluster health`. `ottla group redrive` \
+             can send the record back while its own topic retains it"
         );
     }
 }

@@ -5,6 +5,7 @@ use ottla_client::{Client, told};
 use ottla_metadata::acl::Acl;
 use ottla_wire::messages::create_acls::{AclCreation, CreateAclsRequest};
 
+use super::letters::{self, Change};
 use super::selection::Selection;
 use super::{Acls, dormant};
 use crate::Reporting;
@@ -28,6 +29,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         create(&mut options.reporting.connect.client()?, &acls).await?;
     }
     dormant::warn_of(&acls, || options.reporting.connect.client()).await;
+    if let Ok(mut client) = options.reporting.connect.client() {
+        letters::warn_of(&mut client, Change::Add, &acls).await;
+    }
     let is_on = options.dry_run;
     DryRun { is_on }.note_unvalidated();
     print(&Acls::of(&acls), options.reporting.format())

@@ -106,9 +106,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     words::check_fit(options.operation, resource.parts().0)?;
     let mut client = options.reporting.connect.client()?;
     let status = access::read(&client.call_any(&access::request()).await?)?;
-    let support = status
-        .as_ref()
-        .map(|(status, _)| GroupSupport::known(status.has_groups));
+    let support = status.as_ref().map(|(status, _)| GroupSupport::of(status));
     let support = support.unwrap_or_default();
     let status = status.map_or_else(assumed, |(status, _)| status);
     if options.operation == Operation::ClusterAction {
@@ -158,7 +156,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     for warning in dormant::warnings(asked.chain(of_groups.iter().copied()), support) {
         say(&format!("warning: {warning}"));
     }
-    if support == GroupSupport::On && groups.is_empty() && !of_groups.is_empty() {
+    if matches!(support, GroupSupport::On { .. }) && groups.is_empty() && !of_groups.is_empty() {
         say("some ACLs of this resource apply to groups: name those of the user with --member-of");
     }
     if options.host.is_none()
@@ -205,16 +203,17 @@ fn assumed() -> AccessStatus {
 
 /// Whom the cluster would see. It sees no groups while they are off.
 fn user_and_groups(options: &Options, support: GroupSupport) -> (&str, Groups) {
-    let mut groups = options.member_of.clone();
+    let mut groups: Vec<_> = options.member_of.iter().map(String::as_str).collect();
     let mut principal = options.principal.as_str();
     if let Some(name) = group_name(principal) {
-        groups.push(name.to_owned());
+        groups.push(name);
         principal = EVERYBODY;
     }
     if support == GroupSupport::Off {
         groups.clear();
     }
-    (principal, groups.into())
+    let has_subgroups = support == GroupSupport::known(true, true);
+    (principal, Groups::of(&groups, &[], has_subgroups))
 }
 
 fn covering<'a>(acls: &'a AclsImage, resource: Resource<'a>) -> impl Iterator<Item = &'a Acl> {

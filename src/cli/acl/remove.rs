@@ -8,6 +8,7 @@ use ottla_platform::shell::shell_word;
 use ottla_wire::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 
 use super::Acls;
+use super::letters::{self, Change};
 use super::list::Filter;
 use super::selection::Reach;
 use crate::dry_run::DryRun;
@@ -40,6 +41,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if acls.is_empty() && !options.if_exists {
         bail!("no ACL matches; `ottla acl list` shows them, and a prefix needs --prefixed");
     }
+    letters::warn_of(&mut client, Change::Remove, &acls).await;
     if !acls.is_empty() && !options.dry_run {
         if !options.yes {
             Acls::of(&acls).write_table(&mut std::io::stderr().lock())?;

@@ -18,6 +18,7 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 
 use super::enforcement::Enforcement;
+use crate::acl::dormant;
 use crate::output::{Report, print};
 use crate::{Reporting, say};
 
@@ -186,6 +187,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         say(
             "note: this level lets ACLs match the groups in tokens, which stays off until you set acl.groups.claim",
         );
+    }
+    if upgrade.adds(Feature::Subgroups) {
+        dormant::note_subgroups(&mut client).await;
     }
     Ok(())
 }

@@ -102,7 +102,9 @@ fn of_cluster(kind: Kind, root: &Command, line: &Line, matches: ArgMatches) -> R
     let matches = target::choose(root, line, matches)?.matches;
     let (_, own) = line.command(root, &matches).context("no command")?;
     let brokers = own.get_many::<HostPort>("bootstrap").into_iter().flatten();
-    let security = Credentials::from_arg_matches(own)?.security()?;
+    let mut credentials = Credentials::from_arg_matches(own)?;
+    credentials.is_hurried = true;
+    let security = credentials.security()?;
     // With half of the time for each answer, one dead broker does not hide the others.
     let mut client = Client::new(brokers.cloned().collect(), WITHIN / 2, security);
     let runtime = crate::runtime()?;
@@ -111,8 +113,9 @@ fn of_cluster(kind: Kind, root: &Command, line: &Line, matches: ArgMatches) -> R
         if kind != Kind::Subject {
             return query_names(&mut client, kind, &mut names).await;
         }
-        let mut registry =
-            Location::from_arg_matches(own)?.open(&Connect::from_arg_matches(own)?)?;
+        let mut connect = Connect::from_arg_matches(own)?;
+        connect.credentials.is_hurried = true;
+        let mut registry = Location::from_arg_matches(own)?.open(&connect)?;
         names = serde_json::from_value(registry.get("/subjects").await?)?;
         Ok(())
     };

@@ -19,6 +19,9 @@ use crate::login::SavedLogin;
 /// A saved login knows when its token ends, so an earlier token must never stand in for its answer.
 const ONE_CONNECTION: Duration = Duration::from_nanos(1);
 
+/// How long a connection waits for a renewal while the present token is valid.
+const RENEWAL_WAIT: Duration = Duration::from_secs(1);
+
 /// How a command logs in with tokens.
 pub(super) struct Tokens {
     source: Source,
@@ -31,6 +34,8 @@ enum Source {
     File(PathBuf),
     Endpoint(Box<ClientCredentials>),
     Login(Box<SavedLogin>),
+    /// That of a process which does not wait for its threads before it exits.
+    HurriedLogin(Box<SavedLogin>),
 }
 
 impl Source {
@@ -54,15 +59,30 @@ impl Source {
                 Err(error) => Err(Shortage::Mistake(error.to_string())),
             },
             Self::Endpoint(client) => fetch_token(client).await,
-            // On a thread of its own, a renewal is finished even if its caller gives up.
-            Self::Login(login) => {
+            Self::Login(login) => Ok((token_of(login).await?, ONE_CONNECTION)),
+            Self::HurriedLogin(login) => {
                 let login = login.clone();
-                let token = tokio::task::spawn_blocking(move || login.token()).await;
-                let token = token.map_err(|error| Shortage::Mistake(error.to_string()))??;
-                Ok((token, ONE_CONNECTION))
+                let token = tokio::task::spawn_blocking(move || login.token_in_a_hurry()).await;
+                let ended = || Shortage::Mistake("the login has no valid token".to_owned());
+                Ok((token.ok().flatten().ok_or_else(ended)?, ONE_CONNECTION))
             }
         }
     }
+}
+
+/// A renewal runs on a thread of its own, for which the command waits before it exits. So its answer
+/// is saved even if the command has gone on with its present token, or has given up.
+async fn token_of(login: &SavedLogin) -> Result<Secret, Shortage> {
+    let renewing = login.clone();
+    let mut renewed = tokio::task::spawn_blocking(move || renewing.token());
+    let outcome = match tokio::time::timeout(RENEWAL_WAIT, &mut renewed).await {
+        Ok(outcome) => outcome,
+        Err(_) => match login.valid_token() {
+            Some(present) => return Ok(present),
+            None => renewed.await,
+        },
+    };
+    outcome.map_err(|error| Shortage::Mistake(error.to_string()))?
 }
 
 impl Tokens {
@@ -73,9 +93,14 @@ impl Tokens {
         })
     }
 
-    pub(super) fn of_login(login: SavedLogin) -> Self {
+    pub(super) fn of_login(login: SavedLogin, is_hurried: bool) -> Self {
+        let login = Box::new(login);
         Self {
-            source: Source::Login(Box::new(login)),
+            source: if is_hurried {
+                Source::HurriedLogin(login)
+            } else {
+                Source::Login(login)
+            },
             extensions: BTreeMap::new(),
         }
     }

@@ -15,7 +15,9 @@ use ottla_security::tls::ClientTls;
 use reqwest::StatusCode;
 use reqwest::redirect::Policy;
 
+use crate::login;
 use crate::output::printable;
+use crate::profile::Profile;
 
 const PAGE_BYTES_MAX: usize = 1 << 30;
 
@@ -31,6 +33,14 @@ impl Url {
     pub(super) fn is_loopback(&self) -> bool {
         let host = &self.address.host;
         host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+    }
+
+    /// A saved token goes only to its profile's hosts, and leaves this machine only with TLS.
+    pub(super) fn may_get_login_of(&self, profile: &Profile) -> bool {
+        let has_tls = self.is_https.unwrap_or(profile.get("tls") == Some("true"));
+        login::has_login_for_host(profile, &self.address.host)
+            && profile.login_files().renewal.exists()
+            && (has_tls || self.is_loopback())
     }
 }
 
@@ -110,7 +120,10 @@ impl<'a> Site<'a> {
         let status = response.status();
         let body = http::body(response, PAGE_BYTES_MAX).await?;
         if status == StatusCode::UNAUTHORIZED {
-            bail!("{status}: give --user and the right password, or --token-file");
+            bail!(
+                "{status}: give --user and the right password, or --token-file; the login of `ottla login` goes only to the hosts \
+                 of its profile, and needs HTTPS"
+            );
         }
         // If the node is not ready, the body of `/readyz` gives the reason, so keep it.
         if status != StatusCode::OK && path != "/readyz" {

@@ -19,6 +19,7 @@ use super::owned::{self, Section};
 use super::settings;
 use super::state::{Caller, ClusterName, Declared, Id, Observed, Topic};
 use crate::acl::dormant::GroupSupport;
+use crate::acl::letters::Letters;
 use crate::configs::{self, Kind};
 use crate::group::share;
 use crate::queue::{SIZE_SETTING, partitions_of, required_prefix};
@@ -123,6 +124,12 @@ impl Cluster {
             // This is only for a warning, so a user who may not ask goes on.
             found.caller = self.caller().await.unwrap_or_default();
         }
+        if found.state.acls != files.state.acls
+            || found.state.groups != files.state.groups
+            || changes_groups
+        {
+            found.letters = Letters::read(&mut self.client).await;
+        }
         Ok(found)
     }
 
@@ -149,9 +156,10 @@ impl Cluster {
         let answer = self.client.call_any(&access::request()).await?;
         let status = access::read(&answer)?;
         let is_guessed = status.is_none();
-        let group_support = status
+        let group_support = status.as_ref().map(|(status, _)| GroupSupport::of(status));
+        let has_subgroups = status
             .as_ref()
-            .map(|(status, _)| GroupSupport::known(status.has_groups));
+            .is_some_and(|it| it.0.group_rules.has_subgroups);
         let rules = if let Some((status, _)) = status {
             AuthorizerConfig {
                 super_users: status.super_users.into_iter().collect_tree(),
@@ -174,6 +182,7 @@ impl Cluster {
             address,
             groups: access::caller_groups(&answer)?,
             group_support: group_support.unwrap_or_default(),
+            has_subgroups,
             rules,
             is_guessed,
         })

@@ -216,6 +216,7 @@ pub(super) fn plan(files: &Declared, cluster: &Observed) -> Plan {
         }
     }
     planner.warn_of_groups();
+    planner.warn_of_dead_letters();
     planner.check_own_access();
     planner.plan
 }

@@ -17,6 +17,7 @@ use super::owned::{self, Owned, Section};
 use crate::quota::Words;
 
 use crate::acl::dormant::GroupSupport;
+use crate::acl::letters::Letters;
 
 /// Values in their canonical text, by key.
 pub(super) type Settings = BTreeMap<String, String>;
@@ -233,6 +234,8 @@ pub(super) struct Observed {
     /// The mode of the whole registry, unless it is READWRITE.
     pub(super) registry_mode: Option<String>,
     pub(super) caller: Caller,
+    /// Read only if the files change ACLs, groups or the settings for groups in ACLs.
+    pub(super) letters: Option<Letters>,
 }
 
 /// The identity of the user who runs the command, as far as it is known, and the rules that apply
@@ -244,6 +247,7 @@ pub(super) struct Caller {
     pub(super) groups: Groups,
     /// Whether the cluster gives any user groups.
     pub(super) group_support: GroupSupport,
+    pub(super) has_subgroups: bool,
     pub(super) rules: AuthorizerConfig,
     /// Whether `allows_without_acl` is only a guess, so that the opposite has to be considered too.
     pub(super) is_guessed: bool,

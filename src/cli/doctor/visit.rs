@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::advice::Setup;
 use super::machine::{self, Reading};
 use super::report::{Check, Notes};
+use super::sign_in::Entry;
 use super::{reason, replication};
 use crate::cluster::upgrade;
 use crate::configs::{self, Kind};
@@ -50,14 +51,15 @@ pub(super) struct Visit {
 
 impl Visit {
     /// `client` must connect only to the advertised address.
-    pub(super) async fn run(self, mut client: Client) -> (Notes, Setup) {
+    pub(super) async fn run(self, mut client: Client) -> (Notes, Setup, Entry) {
         let mut setup = Setup::default();
+        let mut entry = Entry::default();
         let mut notes = Notes::about(self.id);
         notes.has_listed = self.has_listed;
         if !self.reaches_cluster(&mut client, &mut notes).await {
             let reason = "the broker was not reached at its advertised address";
             notes.skip(Check::PER_BROKER, reason);
-            return (notes, setup);
+            return (notes, setup, entry);
         }
         match read_clock(&mut client).await {
             Ok((node, _)) if node != self.id => {
@@ -67,7 +69,7 @@ impl Visit {
                 );
                 notes.find(Check::Addresses, problem, ADVERTISE);
                 notes.skip(Check::PER_BROKER, "another broker answered in its place");
-                return (notes, setup);
+                return (notes, setup, entry);
             }
             Ok((_, reading)) => machine::clock(reading, &mut notes),
             Err(error) => notes.skip([Check::Addresses, Check::Clocks], &reason(&error)),
@@ -84,6 +86,7 @@ impl Visit {
         }
         let settings = configs::all(&mut client, Kind::Broker, &self.id.to_string()).await;
         if let Ok(settings) = &settings {
+            entry = Entry::of(settings);
             setup.makes_backups = setting(settings, "backup.enable").ok();
             setup.flushes_on_ack = setting(settings, "flush.on.ack").ok();
             let wait = setting::<i64>(settings, ottla_config::healing::KEY).ok();
@@ -98,7 +101,7 @@ impl Visit {
         machine::space(&dirs, &mut notes);
         let levels = upgrade::levels(&mut client).await.ok();
         setup.can_upgrade = levels.map(|(level, highest)| level < highest);
-        (notes, setup)
+        (notes, setup, entry)
     }
 
     /// Whether the address leads to a broker of the right cluster.

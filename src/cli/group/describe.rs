@@ -163,7 +163,7 @@ impl GroupDescription {
         if let Some(count @ 1..) = self.counts.and_then(|it| it.incomplete_letters) {
             warnings.push(format!(
                 "group {}: the record's value is missing from {count} of its dead \
-                 letters, because the record was too large or had been deleted",
+                 letters, because the record was too large, had been deleted, or would have been disclosed",
                 self.group.name
             ));
         }

@@ -6,9 +6,9 @@ use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use ottla_platform::shell::URL_OPENER;
-use ottla_security::nonce;
+use ottla_security::{nonce, shortened};
 use reqwest::Url;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -28,6 +28,11 @@ const CONNECTIONS_MAX: usize = 16;
 
 /// What the page has passed on: the code, or the provider's error.
 type Answer = Result<String, String>;
+
+/// The provider has sent the browser back without a code.
+#[derive(Debug, thiserror::Error)]
+#[error("the provider has refused the sign-in ({0})")]
+pub(super) struct NoCode(String);
 
 pub(super) struct Receiver {
     state: String,
@@ -77,15 +82,12 @@ impl Receiver {
         };
         let outcome = match answer {
             Ok(code) => finish(&code).await,
-            Err(error) => Err(anyhow!(
-                "the provider has refused the sign-in ({})",
-                printable(&error)
-            )),
+            Err(error) => Err(NoCode(printable(shortened(&error))).into()),
         };
         if let Some(socket) = browser {
             let text = match outcome {
                 Ok(_) => "You are signed in. You can close this tab.",
-                Err(_) => "The sign-in has failed. The terminal says why.",
+                Err(_) => "This sign-in has failed. The terminal says why, and how to go on.",
             };
             respond(socket, "200 OK", text).await;
         }
@@ -149,7 +151,11 @@ impl Receiver {
             "the code comes from {}, and not from {console}",
             printable(&page)
         );
-        Ok(field("code").ok_or_else(|| field("error").unwrap_or_default()))
+        let error: Vec<_> = ["error", "error_description"]
+            .into_iter()
+            .filter_map(field)
+            .collect();
+        Ok(field("code").ok_or_else(|| error.join(": ")))
     }
 }
 

@@ -3,15 +3,20 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Error, Result, anyhow, bail};
 use ottla_client::mirror::login::{self, References};
+use ottla_client::{HostPort, Security};
 use ottla_config::sasl::{Mechanism, PasswordLogin, TokenLogin};
 use ottla_config::security::Lookup;
 use ottla_config::tls::TlsConfig;
 use ottla_metadata::mirror::SourceSecret;
 
-use crate::credentials::{BOOTSTRAP_SERVERS, password_mechanisms, properties_leaving, protocol};
+use crate::credentials::{
+    BOOTSTRAP_SERVERS, Credentials, password_mechanisms, properties_leaving, protocol,
+};
+use crate::say;
 
 pub(super) fn read(path: &Path) -> Result<SourceSecret> {
     let mut references = References::default();
@@ -19,6 +24,27 @@ pub(super) fn read(path: &Path) -> Result<SourceSecret> {
         references.note(it)
     })?;
     secret(&properties, &references).map_err(|error| anyhow!("{}: {error}", path.display()))
+}
+
+/// How a command logs in at the source: with the file, or else with the saved login for these
+/// brokers. Its token comes from this machine, so the brokers' allowlist does not apply.
+pub(super) fn of_administrator(file: Option<&Path>, brokers: &[HostPort]) -> Result<Arc<Security>> {
+    let Some(path) = file else {
+        let Some(profile) = crate::login::profile_for_brokers(brokers) else {
+            return Ok(Arc::default());
+        };
+        say(&format!(
+            "using the login of profile {} at the source",
+            profile.name()
+        ));
+        return Credentials::default().with_login_of(&profile).security();
+    };
+    let named = properties_leaving(path, |key| key == "sasl.mechanism", &mut |_| true)?;
+    let mut mechanisms = named.values().map(|name| Mechanism::parse(name.trim()));
+    if mechanisms.any(|it| it == Some(Mechanism::OAuthBearer)) {
+        return Credentials::of_file(path).security();
+    }
+    Ok(Arc::new(login::security(&read(path)?).map_err(Error::msg)?))
 }
 
 fn secret(properties: &BTreeMap<String, String>, references: &References) -> Result<SourceSecret> {

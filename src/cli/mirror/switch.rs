@@ -10,11 +10,10 @@ mod steps;
 
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result, bail, ensure};
-use ottla_client::mirror::{MirrorStatus, login};
+use ottla_client::mirror::MirrorStatus;
 use ottla_client::{Client, Metadata, Topics};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{MirrorOptions, MirrorState};
@@ -39,7 +38,7 @@ const UNCHANGED: &str = "nothing was changed";
 )]
 pub(crate) struct Options {
     /// A Kafka client properties file with which this command logs in at the source; it may also
-    /// set bootstrap.servers
+    /// set bootstrap.servers [default: the login of the profile that has the source's brokers]
     #[arg(long, value_name = "FILE")]
     source_admin_config: Option<PathBuf>,
     /// The name of the mirror that the source gets
@@ -170,15 +169,8 @@ impl Options {
             addresses =
                 credentials::addresses(&mirror.options.source.join(",")).map_err(Error::msg)?;
         }
-        let secret = file
-            .map(source_config::read)
-            .transpose()?
-            .unwrap_or_default();
-        let mut client = Client::new(
-            addresses,
-            timeout,
-            Arc::new(login::security(&secret).map_err(Error::msg)?),
-        );
+        let security = source_config::of_administrator(file, &addresses)?;
+        let mut client = Client::new(addresses, timeout, security);
         let (id, _) = client
             .identified_metadata(Topics::NONE)
             .await

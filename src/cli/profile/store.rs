@@ -38,6 +38,7 @@ pub(crate) struct LoginFiles {
     pub(crate) token: PathBuf,
     pub(crate) renewal: PathBuf,
     pub(crate) lock: PathBuf,
+    pub(crate) consoles: PathBuf,
 }
 
 impl LoginFiles {
@@ -47,6 +48,7 @@ impl LoginFiles {
             token: file("token"),
             renewal: file("renewal"),
             lock: file("lock"),
+            consoles: file("consoles"),
         }
     }
 
@@ -188,6 +190,7 @@ impl Store {
         let login = LoginFiles::of(&self.directory, name);
         login.remove_tokens()?;
         remove(&login.lock)?;
+        remove(&login.consoles)?;
         remove(&path)
     }
 }

@@ -46,6 +46,17 @@ impl Part {
     }
 }
 
+/// The warning about a quota whose user is probably meant to be a group.
+pub(crate) fn warning_on_group(entity: &QuotaEntity) -> Option<String> {
+    let Some(EntityName::Named(name)) = &entity.user else {
+        return None;
+    };
+    let is_group = name.starts_with('/') || name.to_ascii_lowercase().starts_with("group:");
+    is_group.then(|| {
+        format!("quotas know no groups, so this one limits only a user with the name {name}: name each member, or use default-user")
+    })
+}
+
 pub(super) fn of_parts(parts: &[Part]) -> Result<QuotaEntity> {
     let mut entity = QuotaEntity::default();
     for Part { kind, name } in parts {

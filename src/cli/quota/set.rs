@@ -115,6 +115,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
             Words(&entity)
         ));
     }
+    if changes.iter().any(|(_, Limit(limit))| limit.is_some())
+        && let Some(warning) = entity::warning_on_group(&entity)
+    {
+        say(&format!("warning: {warning}"));
+    }
     let limits: Vec<_> = changes
         .iter()
         .map(|(key, Limit(limit))| (key.name(), *limit))

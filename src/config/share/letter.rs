@@ -15,6 +15,9 @@ pub const HEADERS: [&str; 6] = [
 pub const TOO_LARGE: &str = " The record is too large to be copied to this topic.";
 /// The message has this sentence if the broker could not read the record.
 pub const UNREADABLE: &str = " The record was deleted or is unreadable, so it is not copied.";
+/// The message has this sentence if a copy would disclose the record.
+pub const WITHHELD: &str =
+    " The record is not copied, because somebody may read this topic but not its own.";
 /// The message has this sentence if the letter's key is not the record's.
 pub const KEY_ADDED: &str = " The broker added the key, because this topic is compacted.";
 /// The message has this sentence if the letter has an empty value in place of null, which

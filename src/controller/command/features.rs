@@ -259,4 +259,9 @@ pub enum FeatureErrorKind {
          acl.groups.issuers` first."
     )]
     HasAclGroups,
+    #[error(
+        "A Deny for subgroups, such as Group:/a/*, would stop nobody: replace it with one for each subgroup first. `ottla acl list` \
+         shows the ACLs."
+    )]
+    DeniesSubgroups,
 }

@@ -130,6 +130,7 @@ impl Cluster {
             ),
             unknown_quotas: Vec::new(),
             group_settings: group_settings_of(&self.image),
+            has_subgroups: false,
         }
     }
 

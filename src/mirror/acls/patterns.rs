@@ -3,7 +3,7 @@
 use ottla_metadata::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use ottla_metadata::image::AclsImage;
 use ottla_metadata::schemas::{is_about_subjects, topic_of_subject};
-use ottla_security::authorizer::decides;
+use ottla_security::authorizer::{decides, lower_case_address};
 use ottla_security::principal::{EVERYBODY, group_name};
 
 use super::Names;
@@ -67,6 +67,11 @@ pub(super) fn may_be_anybody(principal: &str) -> bool {
     principal == EVERYBODY || group_name(principal).is_some()
 }
 
+/// Whether a Deny for `denied` applies to `user` by its name.
+pub(super) fn stops(denied: &str, user: &str) -> bool {
+    denied == user || lower_case_address(user).is_some_and(|it| it == denied)
+}
+
 /// Whether some user would have a right through `allow` that `deny` is meant to take away.
 pub(super) fn takes_from(deny: &Acl, allow: &Acl) -> bool {
     let mut operations = Operation::ALL.iter();
@@ -92,7 +97,7 @@ pub(super) fn takes_from(deny: &Acl, allow: &Acl) -> bool {
 /// The part of a Deny that may limit an Allow. Two patterns either have no name in common, or one
 /// contains the other.
 pub(super) fn limit(deny: &Acl, allow: &Acl) -> Option<Acl> {
-    let share_a_user = deny.principal == allow.principal
+    let share_a_user = stops(&deny.principal, &allow.principal)
         || may_be_anybody(&deny.principal)
         || may_be_anybody(&allow.principal);
     let are_related = allow.permission == Permission::Allow

@@ -10,7 +10,7 @@ use ottla_metadata::image::AclsImage;
 use ottla_metadata::schemas::{self, is_about_subjects};
 use ottla_platform::collect::CollectTree as _;
 
-use super::patterns::{implying, literals, may_be_anybody, prefix_of};
+use super::patterns::{implying, literals, may_be_anybody, prefix_of, stops};
 use super::{Names, Reach};
 
 pub(super) enum Remains {
@@ -116,7 +116,10 @@ impl<'a> Removal<'a> {
             acl.resource_type,
             ResourceType::Group | ResourceType::TransactionalId
         ) || acl.operation == Operation::IdempotentWrite;
-        let may_meet_moved_user = self.moved.iter().any(|it| may_be_anybody(it))
+        let may_meet_moved_user = self
+            .moved
+            .iter()
+            .any(|it| may_be_anybody(it) || stops(&acl.principal, it))
             || (may_be_anybody(&acl.principal) && !self.moved.is_empty());
         let may_limit_moved_user = acl.permission == Permission::Deny && may_meet_moved_user;
         is_for_applications && (self.moved.contains(&*acl.principal) || may_limit_moved_user)

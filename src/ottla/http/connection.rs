@@ -23,7 +23,8 @@ use super::routes::Routes;
 use super::seats::Seat;
 use crate::security::tls;
 
-const HEAD_BYTES_MAX: usize = 32 << 10;
+/// Room for a token with 1 500 groups.
+const HEAD_BYTES_MAX: usize = 96 << 10;
 const DISCARD_BUFFER_BYTES: usize = 16 << 10;
 
 /// A plain or an encrypted stream. With one type for both, hyper's code is compiled once.

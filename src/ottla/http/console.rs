@@ -5,6 +5,7 @@
 //! - The pages' policy lets them run only the console's own scripts, turn no text into markup, and
 //!   be framed by nobody.
 
+mod audit;
 mod sign_in;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use crate::console::commands::Request;
 use crate::console::{Console, Outcome, User, files};
 use crate::metadata::acl::Operation;
 use crate::security::authorizer::Resource;
+use crate::security::groups;
 use crate::security::users::{Identity, LoginError};
 
 const JSON: &str = "application/json";
@@ -132,10 +134,29 @@ impl ConsoleRoutes {
                 let identity =
                     identity.ok_or_else(|| signed_out("wrong name, password or token"))?;
                 let passwords = passwords_of(&identity.principal);
+                audit::record(
+                    guard,
+                    client,
+                    audit::Event::SignIn,
+                    &identity.principal,
+                    &identity.groups,
+                )
+                .await;
                 json!({ "session": self.sessions.begin(identity, passwords) })
             }
             "logout" => {
+                let user = self.user(guard, request, client).await;
                 self.sessions.end(session_of(request).unwrap_or_default());
+                if let Ok(user) = user {
+                    audit::record(
+                        guard,
+                        client,
+                        audit::Event::SignOut,
+                        &user.principal,
+                        &user.groups,
+                    )
+                    .await;
+                }
                 json!({})
             }
             "user" => {
@@ -150,7 +171,8 @@ impl ConsoleRoutes {
                 };
                 json!({
                     "principal": &**principal,
-                    "groups": &*user.groups,
+                    "groups": groups::names(&user.groups),
+                    "groups_unknown": groups::why_unknown(&user.groups),
                     "sees_cluster": may(Operation::Describe),
                     "sees_settings": may(Operation::DescribeConfigs),
                     "cluster_id": self.console.cluster_id(),

@@ -16,7 +16,7 @@ use crate::config::HttpConfig;
 use crate::metadata::acl::Operation;
 use crate::security::authorizer::{Caller, Resource};
 use crate::security::users::{Identity, LoginError, Refusal};
-use crate::security::{Security, principal};
+use crate::security::{Security, groups, principal};
 
 pub(super) const CHALLENGE: &str = "Basic realm=\"ottla\", charset=\"UTF-8\"";
 pub(super) const TOO_EARLY: &str =
@@ -114,6 +114,11 @@ impl Guard {
         };
         if is_allowed {
             Verdict::Allowed
+        } else if groups::are_unknown(&identity.groups) {
+            Verdict::Denied(format!(
+                "{principal} may not {operation} the cluster: {}",
+                groups::WHY_UNKNOWN
+            ))
         } else {
             Verdict::Denied(format!(
                 "{principal} needs an ACL that allows {operation} on the cluster"

@@ -123,7 +123,7 @@ pub(super) fn start(
     hosts.extend(listeners.map(|listener| listener.host.clone()));
     hosts.extend_from_slice(&http.allowed_hosts);
     let provider = config.security.provider.as_ref();
-    hosts.extend(provider.and_then(ProviderConfig::console_host));
+    hosts.extend(provider.into_iter().flat_map(ProviderConfig::console_hosts));
     HttpServer::start(
         listener,
         hosts,

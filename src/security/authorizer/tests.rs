@@ -8,15 +8,16 @@ use ottla_metadata::acl::Operation::{
 use ottla_metadata::acl::Permission::{Allow, Deny};
 
 use super::*;
+use crate::groups::Groups;
 
-const ALICE: Caller<'static> = Caller {
+pub(super) const ALICE: Caller<'static> = Caller {
     groups: &[],
     principal: "User:alice",
     address: IpAddr::V4(Ipv4Addr::new(10, 1, 2, 3)),
 };
 
 /// About a topic, for alice from anywhere. A name that ends with a dash is a prefix.
-fn acl(permission: Permission, operation: Operation, name: &str) -> Acl {
+pub(super) fn acl(permission: Permission, operation: Operation, name: &str) -> Acl {
     Acl {
         resource_type: ResourceType::Topic,
         pattern_type: if name.ends_with('-') {
@@ -32,7 +33,11 @@ fn acl(permission: Permission, operation: Operation, name: &str) -> Acl {
     }
 }
 
-fn with<T>(config: &AuthorizerConfig, acls: &[Acl], check: impl FnOnce(Authorizer<'_>) -> T) -> T {
+pub(super) fn with<T>(
+    config: &AuthorizerConfig,
+    acls: &[Acl],
+    check: impl FnOnce(Authorizer<'_>) -> T,
+) -> T {
     let mut image = AclsImage::default();
     for acl in acls {
         image.insert(acl);
@@ -166,50 +171,7 @@ fn a_producer_id_needs_one_topic_that_is_not_denied() {
     assert!(!may_write(&[acl(Allow, Write, "t"), acl(Deny, Write, "*")]));
 }
 
-#[test]
-fn whoever_reads_dead_letters_must_be_allowed_to_read_their_source() {
-    let directs = Acl {
-        resource_type: ResourceType::Group,
-        ..acl(Allow, AlterConfigs, "g")
-    };
-    let directs_from_office = Acl {
-        host: "10.1.0.0/16".to_owned(),
-        ..directs.clone()
-    };
-    let reads_letters = acl(Allow, Read, "dlq-t");
-    let reads_prefix = acl(Allow, Read, "dlq-");
-    let all_read_everything = Acl {
-        principal: EVERYBODY.to_owned(),
-        ..acl(Allow, Read, "*")
-    };
-    let reads_source = acl(Allow, Read, "t");
-    let is_denied_source = acl(Deny, Read, "t");
-    for (acls, is_found) in [
-        (vec![&directs], false),
-        (vec![&reads_prefix], true),
-        (vec![&reads_letters], false),
-        (vec![&directs, &reads_letters], true),
-        (vec![&directs_from_office, &reads_letters], true),
-        (vec![&directs, &reads_letters, &reads_source], false),
-        (vec![&directs, &all_read_everything], false),
-        (
-            vec![&directs, &all_read_everything, &is_denied_source],
-            true,
-        ),
-    ] {
-        let acls: Vec<_> = acls.into_iter().cloned().collect();
-        let found = with(&AuthorizerConfig::default(), &acls, |rules| {
-            rules.dead_letter_eavesdropper("g", "t", "dlq-t", false)
-        });
-        assert_eq!(
-            found.as_deref(),
-            is_found.then_some(ALICE.principal),
-            "{acls:?}"
-        );
-    }
-}
-
-fn of_group(name: &str, acl: Acl) -> Acl {
+pub(super) fn of_group(name: &str, acl: Acl) -> Acl {
     Acl {
         principal: format!("{GROUP}{name}"),
         ..acl
@@ -286,38 +248,63 @@ fn skipping_finds_the_acls_of_every_subset_of_groups() {
     }
 }
 
+/// A5.
 #[test]
-fn a_combination_of_groups_can_make_an_eavesdropper() {
-    let team_reads = |name| of_group("team", acl(Allow, Read, name));
-    let contractors = of_group("contractors", acl(Deny, Read, "t"));
-    let directors = Acl {
-        resource_type: ResourceType::Group,
-        ..of_group("ops", acl(Allow, AlterConfigs, "g"))
+fn a_group_that_the_caller_may_have_gives_only_its_denies() {
+    let allow = |group| of_group(group, acl(Allow, Write, "t"));
+    let deny = |group| of_group(group, acl(Deny, Write, "t"));
+    let own = acl(Allow, Write, "t");
+    let listed = Groups::of(&["a,b"], &["a", "b"], true);
+    for (groups, acls, is_allowed) in [
+        (Groups::unknown(), vec![own.clone(), allow("a")], true),
+        (
+            Groups::unknown(),
+            vec![allow("a"), allow("\0"), allow("")],
+            false,
+        ),
+        (Groups::unknown(), vec![own.clone(), deny("a")], false),
+        (listed.clone(), vec![allow("a"), allow("\0a")], false),
+        (listed.clone(), vec![allow("a,b"), deny("c")], true),
+        (listed, vec![own, deny("b")], false),
+    ] {
+        let caller = Caller {
+            groups: &groups,
+            ..ALICE
+        };
+        with(&AuthorizerConfig::default(), &acls, |rules| {
+            let verdict = rules.judge(caller, Write, Resource::Topic("t"));
+            assert_eq!(verdict.is_allowed(), is_allowed, "{acls:?}");
+            assert_eq!(rules.may_write_any_topic(caller), is_allowed, "{acls:?}");
+        });
+    }
+}
+
+#[test]
+fn a_deny_for_an_address_in_lower_case_stops_every_spelling() {
+    let about = |principal: &str, permission| Acl {
+        principal: principal.to_owned(),
+        ..acl(permission, Write, "t")
     };
-    let outsiders = of_group("outsiders", acl(Deny, Read, "*"));
-    for (acls, expected) in [
-        (vec![team_reads("*"), outsiders], None),
+    for (principal, acls, is_allowed) in [
         (
-            vec![team_reads("*"), contractors.clone()],
-            Some("Group:team as a member of Group:contractors"),
+            "User:Kim@Corp",
+            [about(EVERYBODY, Allow), about("User:kim@corp", Deny)],
+            false,
         ),
         (
-            vec![team_reads("t"), team_reads("dlq-t"), contractors.clone()],
-            None,
+            "User:Kim@Corp",
+            [about("User:kim@corp", Allow), about("User:a", Deny)],
+            false,
         ),
         (
-            vec![acl(Allow, Read, "dlq-t"), directors.clone()],
-            Some("User:alice as a member of Group:ops"),
-        ),
-        (
-            vec![team_reads("t"), team_reads("dlq-t"), contractors, directors],
-            Some("Group:team as a member of Group:contractors and as a member of Group:ops"),
+            "User:Kim",
+            [about(EVERYBODY, Allow), about("User:kim", Deny)],
+            true,
         ),
     ] {
         with(&AuthorizerConfig::default(), &acls, |rules| {
-            let found = |has_groups| rules.dead_letter_eavesdropper("g", "t", "dlq-t", has_groups);
-            assert_eq!(found(true).as_deref(), expected, "{acls:?}");
-            assert_eq!(found(false), None, "{acls:?}");
+            let verdict = rules.judge(Caller { principal, ..ALICE }, Write, Resource::Topic("t"));
+            assert_eq!(verdict.is_allowed(), is_allowed, "{acls:?}");
         });
     }
 }

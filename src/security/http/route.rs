@@ -41,8 +41,13 @@ impl Route {
         })
     }
 
-    pub(crate) const fn has_proxy(&self) -> bool {
-        self.proxy.is_some()
+    /// What to check if the issuer does not answer, as the end of a sentence.
+    pub(crate) fn proxy_advice(&self) -> String {
+        let proxy = SASL_OAUTHBEARER_PROXY_URL.name;
+        match self.proxy {
+            Some(_) => format!("; the request went to the proxy of {proxy}"),
+            None => format!("; if the issuer can be reached only through a proxy, set {proxy}"),
+        }
     }
 
     /// Reads the trust store again if its file has changed.

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::broker_keys::SASL_OAUTHBEARER_PROXY_URL;
 use ottla_config::sasl::{SaslConfig, TokenConfig};
 use reqwest::{StatusCode, Url};
 use serde::Deserialize as _;
@@ -125,14 +124,21 @@ impl Source {
         let FetchError::Http(error) = error else {
             return String::new();
         };
-        let proxy = SASL_OAUTHBEARER_PROXY_URL.name;
         match error {
             HttpError::Tls(_) => {
                 format!("; if the issuer uses a private certificate authority, {way_to_trust}")
             }
             HttpError::TooLarge(_) => String::new(),
-            _ if route.has_proxy() => format!("; the request went to the proxy of {proxy}"),
-            _ => format!("; if the issuer can be reached only through a proxy, set {proxy}"),
+            _ => route.proxy_advice(),
+        }
+    }
+
+    /// The same for a fetch whose error is not known.
+    pub(super) fn proxy_advice(&self) -> String {
+        match self {
+            Self::File(_) => String::new(),
+            Self::Url(_, route) => route.proxy_advice(),
+            Self::Provider(discovery) => discovery.route.proxy_advice(),
         }
     }
 }

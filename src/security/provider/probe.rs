@@ -14,9 +14,9 @@ use reqwest::{StatusCode, Url};
 use tokio::time::{sleep, timeout};
 
 use super::discovery::Endpoints;
-use super::{Holder, Provider, challenge_of};
+use super::failure::{Cause, Failure};
+use super::{Provider, challenge_of};
 use crate::nonce;
-use crate::oauth::EndpointError;
 
 const INTERVAL: Duration = Duration::from_hours(1);
 /// The least time between two probes, and the time between them while one finds a fault.
@@ -51,32 +51,48 @@ impl Provider {
 
     async fn find_fault(&self, endpoints: &Endpoints) -> Option<String> {
         let verifier = nonce() + &nonce();
-        let exchange = self.send_code(endpoints, "ottla-probe", &verifier).await;
-        if let Some(fault) = exchange.err().as_ref().and_then(judge_exchange) {
+        let first = self.console_urls().first()?;
+        let exchange = self.send_code(endpoints, first, "ottla-probe", &verifier);
+        if let Some(fault) = exchange.await.err().as_ref().and_then(judge_exchange) {
             return Some(fault);
         }
-        let challenge = challenge_of(&verifier);
-        let mut url = self.authorization_url(endpoints, Holder::Page, &challenge, "ottla-probe");
+        for console in self.console_urls() {
+            let fault = self
+                .try_to_begin(endpoints, console, &challenge_of(&verifier))
+                .await;
+            if fault.is_some() {
+                return fault;
+            }
+        }
+        None
+    }
+
+    async fn try_to_begin(
+        &self,
+        endpoints: &Endpoints,
+        console: &str,
+        challenge: &str,
+    ) -> Option<String> {
+        let mut url = self.authorization_url(endpoints, console, false, challenge, "ottla-probe");
         url.query_pairs_mut().append_pair("prompt", "none");
         // Only browsers need to reach this endpoint, so a failure to reach it says nothing.
         let client = self.discovery.route.client(Policy::none(), ANSWER_WITHIN);
         let response = client.ok()?.get(url).send().await.ok()?;
         let location = response.headers().get(LOCATION);
         let location = location.and_then(|it| Url::parse(it.to_str().ok()?).ok());
-        judge_authorization(response.status(), location.as_ref(), self.console_url())
+        judge_authorization(response.status(), location.as_ref(), console)
     }
 }
 
 /// A provider that knows the client rejects only the code.
-fn judge_exchange(error: &EndpointError) -> Option<String> {
-    if matches!(error.code(), Some("invalid_client" | "unauthorized_client")) {
-        return Some(format!(
-            "the provider rejects oidc.client.id or oidc.client.secret: {error}"
-        ));
+fn judge_exchange(failure: &Failure) -> Option<String> {
+    match failure.cause {
+        Cause::Client => Some(format!(
+            "the provider rejects oidc.client.id or oidc.client.secret: {failure}"
+        )),
+        Cause::Outage => Some(format!("the provider's token endpoint fails: {failure}")),
+        Cause::Grant | Cause::Other => None,
     }
-    let is_silent = matches!(error, EndpointError::Http(_));
-    (is_silent || error.is_outage())
-        .then(|| format!("the provider's token endpoint fails: {error}"))
 }
 
 /// A provider must not redirect to a URI that it does not know, so it shows an error instead.
@@ -129,16 +145,6 @@ mod tests {
                     .zip(cause)
                     .is_none_or(|(it, cause)| it.contains(cause))
             );
-        }
-        for (status, code, is_reported) in [
-            (400, Some("invalid_grant"), false),
-            (400, Some("invalid_request"), false),
-            (401, Some("invalid_client"), true),
-            (502, None, true),
-        ] {
-            let status = StatusCode::from_u16(status).unwrap();
-            let found = judge_exchange(&EndpointError::Status { status, code });
-            assert_eq!(found.is_some(), is_reported, "{status}");
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Who gets in with the provider's token, and under which name. Pure.
 //!
-//! - A person's token has the client's id as its only audience. Keycloak can add that id to the
-//!   tokens of other clients, which are no logins.
+//! - A person's token was issued to the client: that is its only audience, or one of several and
+//!   also in `azp`. Keycloak can add the client's id to the tokens of other clients, which are no
+//!   logins.
 //! - `oidc.allow` is checked for every token.
 //! - Nobody can choose another user's name: an address must be verified, and every other name has
 //!   a prefix that no application may use.
@@ -28,12 +29,16 @@ fn has_only_client(config: &ProviderConfig, claims: &Value) -> bool {
 
 /// OpenID Connect Core, section 3.1.3.7.
 pub(super) fn check_addressee(config: &ProviderConfig, claims: &Value) -> Result<(), Refusal> {
-    let party = claims.get("azp");
-    if has_only_client(config, claims) && party.is_none_or(|it| *it == config.client_id) {
+    let is_client = |it: &Value| *it == config.client_id;
+    let is_issued_to_client = match claims.get("azp") {
+        Some(party) => is_client(party) && items(&claims["aud"]).iter().any(is_client),
+        None => has_only_client(config, claims),
+    };
+    if is_issued_to_client {
         return Ok(());
     }
     Err(Refusal(
-        "the token is not an ID token for oidc.client.id alone: it has another audience, or was issued to another client"
+        "the token is not an ID token for oidc.client.id: its aud lacks that client, or its azp names another"
             .to_owned(),
     ))
 }
@@ -41,13 +46,10 @@ pub(super) fn check_addressee(config: &ProviderConfig, claims: &Value) -> Result
 /// Returns the name of the person whose verified token has these claims.
 pub(super) fn admit(config: &ProviderConfig, claims: &Value) -> Result<String, Refusal> {
     let name = name(&config.user_claim, claims)?;
-    let Allow::Matching(pairs) = &config.allow else {
-        return Ok(name);
-    };
-    if pairs.iter().any(|(claim, value)| has(claims, claim, value)) {
+    if is_allowed(config, claims) {
         return Ok(name);
     }
-    let mut wanted = pairs.iter().map(|(claim, _)| claim);
+    let mut wanted = pairs(config).iter().map(|(claim, _)| claim);
     let reason = match wanted.find(|claim| is_elsewhere(claims, claim)) {
         Some(claim) => format!(
             "the provider has left the claim {claim:?} out of the token, as Entra ID does above 200 groups: use application roles"
@@ -60,7 +62,21 @@ pub(super) fn admit(config: &ProviderConfig, claims: &Value) -> Result<String, R
     )))
 }
 
-fn name(claim: &str, claims: &Value) -> Result<String, Refusal> {
+/// Whether the claims satisfy `oidc.allow`.
+pub(super) fn is_allowed(config: &ProviderConfig, claims: &Value) -> bool {
+    let mut pairs = pairs(config).iter();
+    !matches!(config.allow, Allow::Matching(_))
+        || pairs.any(|(claim, value)| has(claims, claim, value))
+}
+
+fn pairs(config: &ProviderConfig) -> &[(String, String)] {
+    match &config.allow {
+        Allow::Matching(pairs) => pairs,
+        Allow::Everybody => &[],
+    }
+}
+
+pub(super) fn name(claim: &str, claims: &Value) -> Result<String, Refusal> {
     let text = find_claim(claims, claim).and_then(Value::as_str);
     let Some(text) = text.filter(|text| !text.is_empty()) else {
         return Err(Refusal(format!(
@@ -72,7 +88,8 @@ fn name(claim: &str, claims: &Value) -> Result<String, Refusal> {
     }
     if !text.contains('@') || text.starts_with(PREFIX) || !is_email_verified(claims) {
         return Err(Refusal(format!(
-            "{:?} is not a verified email address: have the provider set email_verified, or name another claim in oidc.user.claim",
+            "{:?} is not a verified email address: have the provider put email_verified=true into the ID token, or name another \
+             claim in oidc.user.claim, as Okta needs",
             shortened(text)
         )));
     }
@@ -93,6 +110,11 @@ fn has(claims: &Value, claim: &str, value: &str) -> bool {
     };
     let is_trusted = claim.trim_start_matches('/') != EMAIL || is_email_verified(claims);
     is_trusted && find_claim(claims, claim).is_some_and(|it| items(it).iter().any(is_value))
+}
+
+/// Whether a person could have this name.
+pub(crate) fn may_name_person(name: &str) -> bool {
+    name.contains('@') || name.starts_with(PREFIX)
 }
 
 /// Refuses a name from a listener's own issuer that could be a person's.
@@ -131,13 +153,14 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_a_token_for_the_client_alone_is_a_persons() {
+    fn only_a_token_that_was_issued_to_the_client_is_a_persons() {
         let config = config(&[]);
         for (audience, party, is_judged, is_accepted) in [
             (json!("ottla"), None, true, true),
             (json!(["ottla"]), Some("ottla"), true, true),
             (json!("ottla"), Some("shop"), true, false),
-            (json!(["ottla", "other"]), Some("ottla"), true, false),
+            (json!(["ottla", "other"]), Some("ottla"), true, true),
+            (json!(["ottla", "other"]), None, false, false),
             (json!("account"), Some("ottla"), true, false),
             (json!(["kafka", "ottla"]), Some("shop"), false, false),
             (json!("staging"), Some("staging"), false, false),

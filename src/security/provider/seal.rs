@@ -24,6 +24,9 @@ pub(super) struct Renewal {
     pub(super) nonce: String,
     /// When the login ends, in milliseconds since 1970.
     pub(super) ends_ms: i64,
+    /// Whom the audit log names when the login is revoked. Release 0.1.7 does not write it.
+    #[serde(default)]
+    pub(super) principal: Option<String>,
 }
 
 /// The secrets from which keys are derived. The first one seals, and all of them open.
@@ -98,6 +101,7 @@ mod tests {
             subject: "alice".to_owned(),
             nonce: "n".to_owned(),
             ends_ms: 7,
+            principal: None,
         }
     }
 

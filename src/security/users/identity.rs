@@ -6,10 +6,12 @@ use std::time::Duration;
 use ottla_config::acl_groups;
 use ottla_config::sasl::TokenConfig;
 use ottla_metadata::MetadataImage;
+use ottla_metadata::feature::Feature;
 use ottla_storage::time::WallMillis;
+use ottla_telemetry::clock;
 
 use super::Refusal;
-use crate::groups::Groups;
+use crate::groups::{self, Groups, UnknownGroups};
 use crate::principal;
 use crate::token::{Unverified, decode_claims};
 
@@ -36,8 +38,33 @@ struct GroupSource {
     is_verified: bool,
     /// Still encoded, and without the signature.
     claims: Arc<str>,
-    /// The claim from which the groups were read.
-    read_from: Option<String>,
+    /// How the groups were found.
+    reading: Reading,
+}
+
+/// What the cluster's settings make of one token's groups.
+#[derive(Clone, PartialEq, Eq)]
+enum Reading {
+    Ignored,
+    /// A5: a person may have groups, but the settings omit the provider.
+    Distrusted,
+    Claim {
+        name: String,
+        has_subgroups: bool,
+    },
+}
+
+impl Reading {
+    fn of(image: &MetadataImage, issuer: &str, is_person: bool) -> Self {
+        match acl_groups::value(image, acl_groups::CLAIM) {
+            Some(name) if acl_groups::trusts(image, issuer, is_person) => Self::Claim {
+                name: name.to_owned(),
+                has_subgroups: image.supports(Feature::Subgroups),
+            },
+            Some(_) if is_person => Self::Distrusted,
+            _ => Self::Ignored,
+        }
+    }
 }
 
 impl std::fmt::Debug for GroupSource {
@@ -78,7 +105,7 @@ impl Identity {
                 issuer: issuer.into(),
                 is_verified: config.issuer.is_some(),
                 claims: token.encoded_claims().into(),
-                read_from: None,
+                reading: Reading::Ignored,
             }),
             ..Self::of_user(name)
         }
@@ -91,31 +118,43 @@ impl Identity {
         self.expires.is_some_and(|end| now >= end.as_millis())
     }
 
-    /// Reads the groups again if the settings now name another claim for this token, or none.
-    /// Returns whether they do.
-    pub(super) fn update_groups(&mut self, image: &MetadataImage) -> Result<bool, Refusal> {
+    /// Reads the groups again if the settings now make something else of this token. Returns
+    /// whether they do.
+    pub(super) fn update_groups(
+        &mut self,
+        image: &MetadataImage,
+        unknown: &UnknownGroups,
+    ) -> Result<bool, Refusal> {
         let Some(source) = &mut self.source else {
             return Ok(false);
         };
-        let claim = acl_groups::claim_of(image, &source.issuer, self.is_person);
-        if claim == source.read_from.as_deref() {
+        let reading = Reading::of(image, &source.issuer, self.is_person);
+        if reading == source.reading {
             return Ok(false);
         }
-        self.groups = match claim {
+        self.groups = match &reading {
+            Reading::Ignored => Groups::NONE,
+            Reading::Distrusted => Groups::unknown(),
             // A5: to ignore its groups would lose their Denies.
-            Some(_) if !source.is_verified => {
+            Reading::Claim { .. } if !source.is_verified => {
                 return Err(Refusal(
                     "the token's issuer is in acl.groups.issuers, but its listener does not check it: set sasl.oauthbearer.expected.issuer"
                         .to_owned(),
                 ));
             }
-            Some(claim) => {
-                let claims = decode_claims(&source.claims);
-                Groups::read(&claims.map_err(|it| Refusal(it.to_string()))?, claim)?
+            Reading::Claim {
+                name,
+                has_subgroups,
+            } => {
+                let claims = decode_claims(&source.claims).map_err(|it| Refusal(it.to_string()))?;
+                Groups::read(&claims, name, *has_subgroups)?
             }
-            None => Groups::NONE,
         };
-        source.read_from = claim.map(str::to_owned);
+        if groups::are_unknown(&self.groups) {
+            let omitted = (reading == Reading::Distrusted).then(|| source.issuer.clone());
+            unknown.note(image, clock::mono(), self.principal.clone(), omitted);
+        }
+        source.reading = reading;
         Ok(true)
     }
 }

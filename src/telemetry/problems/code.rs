@@ -364,8 +364,18 @@ codes! {
              node until then";
     }
     Warning {
+        /// A share group's dead letters are written without their records, because somebody may
+        /// read the letters but not the records' topic. Sending such a record back works only while
+        /// its topic retains it.
+        DeadLettersWithheld "dead-letters-withheld"
+            "allow that user to read the queue's topic, or deny it the dead-letter topic; see docs/queues.md";
+        /// ACLs name groups, but a token of the last hour has not said which groups its user has.
+        /// Every Deny for a group applies to that user, and no Allow.
+        GroupsUnknown "groups-unknown"
+            "correct acl.groups.claim or acl.groups.issuers, or give that user a group at the provider; see docs/company-login.md";
         /// The node cannot use the identity provider of `oidc.issuer`, or the provider rejects the
-        /// cluster's client or its redirect URI.
+        /// cluster's client or a redirect URI. Or a sign-in or a renewal has failed in the last five
+        /// minutes, although the provider knew the person.
         SignInFailing "sign-in-failing"
             "check that the node reaches the provider, and compare the oidc.* settings with the client's registration; see \
              docs/company-login.md";

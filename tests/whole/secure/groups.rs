@@ -420,3 +420,163 @@ fn a_standby_copies_the_settings_and_a_mirror_withholds_without_them() {
     admin(&source, "broker config unset acl.groups.claim");
     until("groups are off", || try_admin(&standby, check).code() == 0);
 }
+
+/// A5. At least two of the nodes forward the request to create a topic.
+#[test]
+fn a_token_that_does_not_list_its_groups_gets_every_deny_and_no_allow() {
+    let provider = Issuer::start(1);
+    let lab = cluster(Lab::three(), &provider, &[SECRET, "oidc.allow=*"]);
+    admin(&lab, TURN_ON);
+    admin(
+        &lab,
+        "acl add --allow * --operation create --topic open. --prefixed",
+    );
+    admin(
+        &lab,
+        "acl add --deny Group:temps --operation create --topic open.not --prefixed",
+    );
+    admin(
+        &lab,
+        "acl add --allow Group:kafka --operation create --topic members. --prefixed",
+    );
+    let check = |groups: Value, round: &str| {
+        let token = provider.id_token("alice", 600, &json!({ "groups": groups }));
+        for id in IDS {
+            let mut client = connect(&lab, id, &token);
+            let mut create = |name: &str| create_topic(&mut client, &format!("{name}.{round}{id}"));
+            assert_eq!(create("open"), ErrorCode::None, "{round}");
+            assert_eq!(
+                [create("open.not"), create("members")],
+                [DENIED; 2],
+                "{round}"
+            );
+        }
+        lab.write("token", token);
+    };
+    let message = || super::issuers::health_of(&lab)["problems"].to_string();
+    check(json!("kafka, temps"), "joined");
+    assert!(!message().contains("groups-unknown"));
+
+    check(Value::Null, "missing");
+    until_answer(message, |it| {
+        it.contains("groups-unknown") && it.contains("lacks the claim")
+    });
+    lab.try_run("acl list --token-file token", "")
+        .assert_failed(&["acl.groups.claim"]);
+    assert_says(lab.node(1), &["denied: ", "every Deny for a group applies"]);
+
+    admin(&lab, "broker config set acl.groups.issuers=https://pods");
+    for id in IDS {
+        let user = || {
+            post(
+                lab.node(id),
+                "user",
+                &bearer(&member(&provider, &[])),
+                &json!({}),
+            )
+            .1
+        };
+        until_answer(user, |it| it["groups_unknown"].is_string());
+    }
+    check(json!(["kafka"]), "omitted");
+    until_answer(message, |it| it.contains("acl.groups.issuers lacks"));
+}
+
+/// A5, X5.
+#[test]
+fn a_deny_for_subgroups_holds_wherever_it_is_copied() {
+    let provider = Issuer::start(1);
+    let [source, standby, mirror] =
+        [(); 3].map(|()| cluster(Lab::alone(), &provider, &["offsets.topic.num.partitions=1"]));
+    let downgrade = "cluster downgrade --to 28 --yes";
+    for lab in [&source, &standby, &mirror] {
+        admin(lab, downgrade);
+        admin(lab, TURN_ON);
+    }
+    admin(&source, "topic create pay -p 1");
+    admin(
+        &source,
+        "acl add --allow alice@corp --operation read --operation write --topic pay",
+    );
+    let deny = "--operation read --operation write --topic pay";
+    assert!(
+        admin(&source, &format!("acl add --deny Group:/temps {deny}"))
+            .contains("also deny Group:/temps/*")
+    );
+    assert!(
+        admin(&source, &format!("acl add --deny Group:/temps/* {deny}"))
+            .contains("cluster upgrade")
+    );
+    let mut client = connect(&source, 1, &member(&provider, &["/temps/firm/a"]));
+    assert_eq!(write(&mut client, "pay"), ErrorCode::None);
+    assert!(admin(&source, "cluster upgrade").contains("Deny Group:/temps/*"));
+    assert_eq!(write(&mut client, "pay"), DENIED);
+    let check = "acl check alice@corp read topic:pay --member-of /temps/firm";
+    assert_eq!(try_admin(&source, check).code(), 1);
+    try_admin(&source, &format!("{downgrade} --unsafe")).assert_failed(&["Deny for subgroups"]);
+
+    let login = format!(
+        "security.protocol=SASL_PLAINTEXT\nsasl.username=admin\nsasl.password={PASSWORD}\n"
+    );
+    let create = format!(
+        "mirror create m --source {} --source-config login --sync-interval 1s",
+        source.address(1)
+    );
+    mirror.write("login", &login);
+    admin(&mirror, &create);
+    until("the Deny is copied", || acls(&mirror).contains("/temps/*"));
+    assert!(!acls(&mirror).contains("alice@corp"));
+    admin(&mirror, "cluster upgrade");
+    until("the Allow is copied", || {
+        acls(&mirror).contains("alice@corp")
+    });
+
+    standby.write("login", &login);
+    try_admin(&standby, &format!("{create} --standby --yes"))
+        .assert_failed(&["level 29", "subgroups"]);
+}
+
+/// A1.
+#[test]
+fn a_change_that_would_leak_dead_letters_names_the_queue() {
+    let provider = Issuer::start(1);
+    let lab = cluster(
+        Lab::alone(),
+        &provider,
+        &[
+            "offsets.topic.num.partitions=1",
+            "share.coordinator.state.topic.num.partitions=1",
+        ],
+    );
+    admin(&lab, "queue create pay -p 1");
+    admin(
+        &lab,
+        "acl add --allow Group:support --operation read --topic *",
+    );
+    let deny = "acl add --deny kim@corp --operation read --topic pay";
+    assert_eq!(admin(&lab, deny), "");
+    let leak = "queue pay writes its dead letters without their records, because User:kim@corp as a member of Group:support";
+    assert!(admin(&lab, TURN_ON).contains(leak));
+
+    let cure = "--deny kim@corp --operation read --topic dlq.pay";
+    assert_eq!(admin(&lab, &format!("acl add {cure}")), "");
+    assert!(admin(&lab, &format!("acl remove {cure} --dry-run")).contains(leak));
+    assert_eq!(admin(&lab, &deny.replace("kim@corp", "reports")), "");
+    assert!(
+        admin(&lab, &format!("{} --dry-run", deny.replace("kim", "lee"))).contains("queue pay")
+    );
+    lab.write(
+        "a.toml",
+        "[[acl]]\ndeny = \"lee@corp\"\noperations = \"read\"\ntopic = \"pay\"\n",
+    );
+    let applied = try_admin(&lab, "apply a.toml");
+    assert!(
+        (applied.stdout() + &applied.stderr()).contains("queue pay"),
+        "{}",
+        applied.stderr()
+    );
+    assert!(
+        admin(&lab, "quota set user:Group:support --produce 1MiB")
+            .contains("quotas know no groups")
+    );
+}

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::{Child, ChildStderr, Command};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use url::form_urlencoded::Serializer;
 
 use super::issuers::try_token;
@@ -70,6 +70,11 @@ impl Waiting {
 
 impl Laptop {
     fn new() -> Self {
+        Self::with_consoles("")
+    }
+
+    /// `others` are the URLs before the node's own, each followed by a comma.
+    fn with_consoles(others: &str) -> Self {
         let provider = Issuer::start(1);
         let address = free_address();
         let console = format!("http://{address}/");
@@ -78,8 +83,14 @@ impl Laptop {
             "sasl.oauthbearer.clock.skew.seconds=0",
             "authorizer.class.name=on",
             "super.users=User:alice@corp",
+            "audit.log={}/audit",
         ];
-        let lab = with_provider(Lab::alone(), &provider, &console, &further);
+        let lab = with_provider(
+            Lab::alone(),
+            &provider,
+            &format!("{others}{console}"),
+            &further,
+        );
         Self {
             lab,
             provider,
@@ -105,7 +116,16 @@ impl Laptop {
     fn begin(&self, flags: &str, name: &str) -> Waiting {
         let line = format!("login {} --profile p {flags}", self.console);
         let mut child = self.command(&line).spawn().unwrap();
-        let mut messages = BufReader::new(child.stderr.take().unwrap());
+        let messages = BufReader::new(child.stderr.take().unwrap());
+        self.follow_address(child, messages, name)
+    }
+
+    fn follow_address(
+        &self,
+        child: Child,
+        mut messages: BufReader<ChildStderr>,
+        name: &str,
+    ) -> Waiting {
         let mut lines = messages.by_ref().lines().map(Result::unwrap);
         let url = lines.find(|it| it.starts_with("http")).unwrap();
         let (code, state) = self.provider.authorize(&url, name);
@@ -302,4 +322,190 @@ fn a_consumer_outlasts_its_token_and_an_outage_of_the_provider() {
         || laptop.run("topic list").stderr(),
         |said| said.contains("has ended"),
     );
+}
+
+/// The first console refuses connections, and the second accepts them but never answers.
+#[test]
+fn a_login_goes_on_at_whichever_console_answers() {
+    let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let dead = format!("http://{}/", free_address());
+    let laptop =
+        Laptop::with_consoles(&format!("{dead},http://{}/,", frozen.local_addr().unwrap()));
+    laptop.provider.state().lifetime = 3;
+    laptop.sign_in("alice");
+    // As if the person had first signed in at the console that is dead now.
+    for ending in ["conf", "renewal", "consoles"] {
+        let text = fs::read_to_string(laptop.file(ending)).unwrap();
+        fs::write(
+            laptop.file(ending),
+            text.replacen(&laptop.console, &dead, 1),
+        )
+        .unwrap();
+    }
+    laptop.until_expired(&laptop.token());
+    laptop.provider.state().lifetime = 600;
+    laptop.run("topic list").succeeded();
+    assert_eq!(laptop.renewals(), 1);
+
+    laptop.run("logout").succeeded();
+    for line in [
+        "login --no-browser".to_owned(),
+        format!("login {dead} --no-browser"),
+    ] {
+        let mut child = laptop.command(&line).spawn().unwrap();
+        let messages = BufReader::new(child.stderr.take().unwrap());
+        let waiting = laptop.follow_address(child, messages, "alice");
+        let text = waiting.text(&laptop.console, &waiting.state);
+        assert!(waiting.paste(&text).0);
+    }
+}
+
+#[test]
+fn a_valid_token_does_not_wait_for_the_lock_of_a_renewal() {
+    let laptop = Laptop::new();
+    laptop.sign_in("alice");
+    let mut kept: Value =
+        serde_json::from_slice(&fs::read(laptop.file("renewal")).unwrap()).unwrap();
+    kept["renew_at_ms"] = 0.into();
+    fs::write(laptop.file("renewal"), kept.to_string()).unwrap();
+    let lock = fs::File::open(laptop.file("lock")).unwrap();
+    lock.lock().unwrap();
+    laptop.run("topic list").succeeded();
+    assert_eq!(laptop.renewals(), 0);
+    drop(lock);
+
+    // The command has its answer from the broker before that of the provider.
+    laptop.provider.state().delay = std::time::Duration::from_secs(2);
+    let before = fs::read(laptop.file("renewal")).unwrap();
+    laptop.run("topic list").succeeded();
+    assert_ne!(fs::read(laptop.file("renewal")).unwrap(), before);
+    assert_eq!(laptop.renewals(), 1);
+}
+
+#[test]
+fn a_refusal_of_offline_access_at_either_endpoint_leads_to_a_second_attempt() {
+    let laptop = Laptop::new();
+    let refusal = json!({"error": "not_allowed"});
+    laptop.provider.state().people.refusal = Some(("offline_access", refusal));
+    for is_at_token_endpoint in [false, true] {
+        let mut first = laptop.begin("--no-browser", "alice");
+        let mut text = first.text(&laptop.console, &first.state);
+        if !is_at_token_endpoint {
+            text = text.replace("&code=", "&error=invalid_scope&unused=");
+        }
+        writeln!(first.child.stdin.as_mut().unwrap(), "{text}").unwrap();
+        let second = laptop.follow_address(first.child, first.messages, "alice");
+        let text = second.text(&laptop.console, &second.state);
+        let (has_succeeded, said) = second.paste(&text);
+        assert!(has_succeeded, "{said}");
+    }
+}
+
+#[test]
+fn the_person_and_the_audit_log_see_who_is_signed_in() {
+    let laptop = Laptop::new();
+    laptop.sign_in("alice");
+    laptop
+        .run("broker config set acl.groups.claim=groups")
+        .succeeded();
+    let status = laptop.run("login --status").succeeded();
+    for part in ["User:alice@corp", "groups   kafka", "at the latest"] {
+        assert!(status.contains(part), "{status}");
+    }
+    laptop
+        .run("broker config set acl.groups.claim=group")
+        .succeeded();
+    assert!(
+        laptop
+            .run("login --status")
+            .succeeded()
+            .contains("groups   unknown")
+    );
+    laptop.run("logout").succeeded();
+    laptop
+        .run("login --status")
+        .assert_failed(&["not signed in"]);
+    let audit = fs::read_to_string(laptop.lab.path("audit")).unwrap();
+    for api in ["SignIn", "SignOut"] {
+        let lines = audit
+            .lines()
+            .filter(|it| it.contains(api) && it.contains("User:alice@corp"));
+        assert_eq!(lines.count(), 1, "{audit}");
+    }
+}
+
+#[test]
+fn a_debug_bundle_sends_the_saved_login_only_to_the_hosts_of_its_profile() {
+    let laptop = Laptop::new();
+    laptop.sign_in("alice");
+    let by_another_name = laptop.console.replace("127.0.0.1", "localhost");
+    for (http, is_refused) in [(&laptop.console, false), (&by_another_name, true)] {
+        let said = laptop
+            .run(&format!("debug bundle - --http {http}"))
+            .stderr();
+        assert_eq!(said.contains("401"), is_refused, "{said}");
+    }
+}
+
+#[test]
+fn a_switch_logs_in_at_the_source_with_a_saved_login() {
+    let source = Laptop::new();
+    source.sign_in("alice");
+    source
+        .run("acl add --allow admin --operation all --cluster")
+        .succeeded();
+    let target = Lab::start();
+    let password = crate::lab::secured::PASSWORD;
+    let sasl = "security.protocol=SASL_PLAINTEXT";
+    target.write(
+        "login",
+        format!("{sasl}\nsasl.username=admin\nsasl.password={password}\n"),
+    );
+    let address = source.lab.address(1);
+    target.run(
+        &format!("mirror create m --source {address} --source-config login"),
+        "",
+    );
+    let token = source.file("token");
+    let file = format!(
+        "{sasl}\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:{}\n",
+        token.display()
+    );
+    source.lab.write("person", file);
+    for flags in ["", "--source-admin-config person"] {
+        let line = format!("mirror switch m --dry-run -b {} {flags}", target.address(1));
+        source.run(line.trim_end()).succeeded();
+    }
+}
+
+/// A cluster that lists another cluster's console must not get that cluster's tokens.
+#[test]
+fn a_listed_console_of_another_cluster_gets_no_sign_in_and_no_renewal() {
+    let other = Laptop::new();
+    let laptop = Laptop::with_consoles(&format!("{},", other.console));
+    laptop.provider.state().lifetime = 3;
+    laptop.sign_in("alice");
+    let mut child = laptop.command(&format!("login {} --no-browser", other.console));
+    finish(child.spawn().unwrap(), b"").assert_failed(&["another cluster", "--profile"]);
+
+    let only_other = format!("{}\n{}\n", laptop.console, other.console);
+    fs::write(laptop.file("consoles"), only_other).unwrap();
+    laptop.until_expired(&laptop.token());
+    let refused = laptop.run("login --print-token");
+    refused.assert_failed(&["at the moment", "may belong to another cluster"]);
+}
+
+/// The shell's completion gives up after two seconds, and the provider has rotated the refresh token.
+#[test]
+fn a_renewal_outlasts_the_completion_that_needs_it() {
+    let laptop = Laptop::new();
+    laptop.provider.state().lifetime = 3;
+    laptop.sign_in("alice");
+    let first = laptop.token();
+    laptop.until_expired(&first);
+    laptop.provider.state().lifetime = 600;
+    laptop.provider.state().delay = std::time::Duration::from_secs(3);
+    laptop.run("__names consume").succeeded();
+    until("the renewal is saved", || laptop.token() != first);
+    assert_eq!(laptop.renewals(), 1);
 }

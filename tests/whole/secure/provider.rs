@@ -18,9 +18,10 @@ use crate::lab::http::http_socket;
 use crate::lab::issuer::{AUDIENCE, CLIENT, CLIENT_SECRET, Issuer};
 use crate::lab::keys::Signer;
 use crate::lab::problems::Health as _;
-use crate::lab::{IDS, Lab, until, until_answer};
+use crate::lab::{IDS, Lab, assert_says, until, until_answer};
 
-const CONSOLE: &str = "https://console.example/kafka/";
+/// Nothing listens there.
+const CONSOLE: &str = "http://127.0.0.1:1/kafka/";
 const VERIFIER: &str = "a-verifier-of-forty-three-characters-or-more";
 pub(super) const SECRET: &str = "cluster.secret.file={}/secret.txt";
 const REFUSED: Result<(), ErrorCode> = Err(ErrorCode::SaslAuthenticationFailed);
@@ -136,6 +137,14 @@ fn a_code_is_useless_without_its_verifier() {
         ),
         (
             "begin",
+            json!({"holder": "page", "challenge": challenge, "state": "s", "console": "https://other/"}),
+        ),
+        (
+            "finish",
+            json!({"holder": "page", "code": "c", "verifier": VERIFIER, "console": "https://other/"}),
+        ),
+        (
+            "begin",
             json!({"holder": "page", "challenge": "plain", "state": "s"}),
         ),
         (
@@ -175,8 +184,8 @@ fn only_the_providers_rules_judge_a_persons_token() {
         ("named like a user", person(json!({"email": "admin"}))),
         ("of another client", person(json!({"azp": "shop"}))),
         (
-            "for two",
-            person(json!({"aud": [CLIENT, "other"], "azp": CLIENT})),
+            "for others",
+            person(json!({"aud": ["one", "other"], "azp": CLIENT})),
         ),
         (
             "named like a person",
@@ -191,6 +200,10 @@ fn only_the_providers_rules_judge_a_persons_token() {
     let application = json!({"aud": [AUDIENCE, CLIENT], "azp": "shop"});
     for (token, principal) in [
         (valid, "User:alice@corp"),
+        (
+            person(json!({"aud": ["project", CLIENT], "azp": CLIENT})),
+            "User:alice@corp",
+        ),
         (provider.token("shop", 600, &application), "User:shop"),
     ] {
         let (_, user) = post(lab.node(1), "user", &bearer(&token), &json!({}));
@@ -315,6 +328,67 @@ fn only_the_providers_word_ends_a_login() {
 }
 
 #[test]
+fn a_slow_answer_keeps_the_rotated_refresh_token() {
+    let provider = Issuer::start(1);
+    let lab = with_provider(Lab::alone(), &provider, CONSOLE, &[]);
+    let (_, grant) = sign_in(&lab, &provider, "alice");
+    provider.state().delay = std::time::Duration::from_millis(5_500);
+    assert_eq!(renew(&lab, 1, &grant).0, 200);
+}
+
+#[test]
+fn health_names_the_failures_of_people_but_not_those_of_strangers() {
+    let provider = Issuer::start(1);
+    let lab = with_provider(Lab::alone(), &provider, CONSOLE, &[]);
+    let health = || health_of(&lab);
+    let (_, grant) = sign_in(&lab, &provider, "alice");
+    let refusal = json!({"error": "odd", "error_description": "no\nmade-up"});
+    provider.state().people.refusal = Some(("made-up", refusal.clone()));
+    assert_eq!(finish(&lab, 1, "made-up", VERIFIER).0, 401);
+    assert_says(lab.node(1), &[r"odd: no\n*"]);
+    provider.state().people.claims = json!({"email_verified": null, "groups": ["strangers"]});
+    assert_eq!(sign_in(&lab, &provider, "eve").0, 401);
+    provider.state().people.claims = Value::Null;
+    assert!(!health().to_string().contains("sign-in-failing"));
+
+    let until_reported = |cause: &str| {
+        let message = || health.until_problem("sign-in-failing", "node:1")["message"].to_string();
+        until_answer(message, |it| it.contains(cause));
+    };
+    provider.state().people.refusal = Some(("refresh-", refusal));
+    assert_eq!(renew(&lab, 1, &grant).0, 503);
+    until_reported("made-up");
+    let ending = json!({"error": "interaction_required"});
+    provider.state().people.refusal = Some(("refresh-", ending));
+    assert_eq!(renew(&lab, 1, &grant).0, 401);
+    provider.state().people.refusal = None;
+
+    provider.state().lifetime = -600;
+    assert_eq!(sign_in(&lab, &provider, "alice").0, 503);
+    until_reported("clock");
+    provider.state().lifetime = 600;
+    provider.state().people.claims = json!({"email_verified": null});
+    assert_eq!(sign_in(&lab, &provider, "alice").0, 401);
+    until_reported("oidc.user.claim");
+    provider.state().people.claims = Value::Null;
+    assert_eq!(sign_in(&lab, &provider, "alice").0, 200);
+    health.until_cured("sign-in-failing");
+}
+
+#[test]
+fn a_token_with_a_thousand_groups_fits_into_a_request() {
+    let provider = Issuer::start(1);
+    let lab = with_provider(Lab::alone(), &provider, CONSOLE, &[]);
+    let mut groups: Vec<_> = (1..1_000).map(|it| format!("{it:036}")).collect();
+    groups.push("kafka".to_owned());
+    let token = provider.id_token("alice", 600, &json!({ "groups": groups }));
+    assert_eq!(
+        post(lab.node(1), "user", &bearer(&token), &json!({})).0,
+        200
+    );
+}
+
+#[test]
 fn a_call_whose_body_does_not_come_gives_up_its_place() {
     let provider = Issuer::start(1);
     let lab = with_provider(Lab::alone(), &provider, CONSOLE, &[]);
@@ -330,9 +404,10 @@ fn a_call_whose_body_does_not_come_gives_up_its_place() {
 fn doctor_names_a_mistake_in_the_registration() {
     for (setting, cause) in [
         (
-            "oidc.console.url=https://other.example/",
-            "register exactly https://other.example/",
+            "oidc.console.url=CONSOLE,http://127.0.0.1:1/other/",
+            "register exactly http://127.0.0.1:1/other/",
         ),
+        ("http.console=read", "cannot reach the console at CONSOLE"),
         (
             "oidc.client.secret=an-outdated-secret",
             "rejects oidc.client.id or oidc.client.secret",
@@ -343,7 +418,10 @@ fn doctor_names_a_mistake_in_the_registration() {
         ),
     ] {
         let provider = Issuer::start(1);
-        let setting = setting.replace("URL", &provider.url);
+        let setting = setting
+            .replace("URL", &provider.url)
+            .replace("CONSOLE", CONSOLE);
+        let cause = &cause.replace("CONSOLE", CONSOLE);
         let lab = with_provider(Lab::alone(), &provider, CONSOLE, &[&setting]);
         let doctor = || lab.try_run(&format!("doctor {}", super::issuers::ADMIN), "");
         until_answer(|| doctor().stdout(), |said| said.contains(cause));

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::member::configure;
 use super::{DEAD_LETTERS, EARLIEST, SETTINGS};
+use crate::lab::problems::Health as _;
 use crate::lab::{Lab, until_answer};
 
 const REDRIVE: &str = "group redrive g --execute";
@@ -269,16 +270,19 @@ fn a1_dead_letters_copy_no_job_for_a_user_who_may_not_read_it() {
     }
     lab.run("produce t", "secret\n");
     lab.run("consume t --queue g --reject -n 1", "");
-    until_answer(
-        || {
-            assert_eq!(lab.run("consume dlq.t --from-beginning --exit", ""), "");
-            lab.try_run("group describe g", "").stderr()
-        },
-        |said| said.contains("User:eve may read topic dlq.t"),
+    let letter = lab.run("consume dlq.t --from-beginning -n 1 --json", "");
+    assert!(
+        letter.contains("is not copied") && !letter.contains("secret"),
+        "{letter}"
     );
+    let said = lab.try_run("group describe g", "").stderr();
+    assert!(said.contains("User:eve may read topic dlq.t"), "{said}");
+    lab.until_problem("dead-letters-withheld", "group:g");
+
     lab.run("acl add --allow User:eve --operation read --topic t", "");
-    assert_eq!(
-        lab.run("consume dlq.t --from-beginning -n 1", ""),
-        "secret\n"
-    );
+    lab.until_cured("dead-letters-withheld");
+    lab.run(REDRIVE, "");
+    assert_eq!(lab.run("consume t --queue g --reject -n 1", ""), "secret\n");
+    let letters = lab.run("consume dlq.t --from-beginning -n 2", "");
+    assert!(letters.ends_with("\nsecret\n"), "{letters}");
 }

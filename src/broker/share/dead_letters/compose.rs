@@ -7,7 +7,9 @@
 
 use std::sync::Arc;
 
-use ottla_config::share::letter::{HEADERS, KEY_ADDED, TOO_LARGE, UNREADABLE, VALUE_ADDED};
+use ottla_config::share::letter::{
+    HEADERS, KEY_ADDED, TOO_LARGE, UNREADABLE, VALUE_ADDED, WITHHELD,
+};
 use ottla_coordinator::group::names::GroupId;
 use ottla_coordinator::share::{Cause, DeadLetters};
 use ottla_storage::batch::{BatchBuilder, Batches, Compression, HEADER_SIZE, NewRecord, Record};
@@ -26,13 +28,22 @@ const MULTI_LETTER_BATCH_BYTES_MAX: usize = 1 << 20;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
+/// Whether letters get a copy of their record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Copying {
+    Off,
+    On,
+    /// The group's settings ask for copies, but those would disclose the records.
+    Withheld,
+}
+
 #[derive(Debug)]
 pub(super) struct DeadLetterBatchBuilder {
     pub(super) group: GroupId,
     pub(super) topic: Arc<str>,
     pub(super) partition: i32,
     pub(super) letters: Vec<DeadLetters>,
-    pub(super) copies_record: bool,
+    pub(super) copying: Copying,
     /// The validation rules of the dead-letter topic.
     pub(super) policy: Policy,
     pub(super) now: WallMillis,
@@ -161,7 +172,7 @@ impl DeadLetterBatchBuilder {
             }
             self.append_letter(&mut filling.builder, letter, content)?;
         }
-        if self.copies_record && content != CopiedParts::Whole {
+        if self.copying != Copying::Off && content != CopiedParts::Whole {
             filling.incomplete.push(letter.offset);
         }
         Ok(true)
@@ -240,13 +251,12 @@ impl DeadLetterBatchBuilder {
             Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
         }
         .to_owned();
-        if self.copies_record && content != CopiedParts::Whole {
-            message.push_str(if record.is_some() {
-                TOO_LARGE
-            } else {
-                UNREADABLE
-            });
-        }
+        message.push_str(match (self.copying, record) {
+            (Copying::Withheld, _) => WITHHELD,
+            (Copying::On, None) => UNREADABLE,
+            (Copying::On, Some(_)) if content != CopiedParts::Whole => TOO_LARGE,
+            _ => "",
+        });
         let record_for = |part| record.filter(|_| content >= part);
         let mut key = record_for(CopiedParts::Key).and_then(|it| it.key);
         let mut value = record_for(CopiedParts::Whole).and_then(|it| it.value);

@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::{ONLY_IN_OTTLA, Scope, Setting, is_used, of_brokers};
 use crate::acl::dormant;
+use crate::acl::letters::Letters;
 use crate::configs::{self, Change, Kind, OF_ALL_BROKERS, OF_ONE_BROKER, STATIC};
 use crate::output::{Report, Table, joined, print};
 use crate::value::KeyValue;
@@ -102,10 +103,25 @@ async fn change(values: Vec<(&str, Option<String>)>, options: &Options) -> Resul
         configs: values.clone(),
     };
     let subject = id.map_or("all brokers", |_| "broker");
+    let changes_groups = keys.iter().any(|key| acl_groups::KEYS.contains(key));
+    let mut letters = None;
+    if changes_groups {
+        letters = Letters::read(&mut client).await;
+    }
     configs::alter(&mut client, &[change], options.dry_run, subject).await?;
 
-    if keys.iter().any(|key| acl_groups::KEYS.contains(key)) {
+    if changes_groups {
         dormant::note_affected(&mut client).await;
+    }
+    if let Some(before) = letters {
+        let mut after = before.clone();
+        after.change_group_settings(|key| {
+            let (_, value) = values.iter().find(|it| it.0 == key)?;
+            Some(value.as_ref().is_some_and(|it| !it.trim().is_empty()))
+        });
+        for warning in after.warnings_since(&before) {
+            say(&format!("warning: {warning}"));
+        }
     }
 
     let is_ottla = before.iter().any(|one| one.entry.key == ONLY_IN_OTTLA);

@@ -14,7 +14,7 @@ use ottla_raft::members::choose_voters;
 use ottla_security::authority::is_host;
 use serde::{Deserialize, Serialize};
 
-use super::{Options, clients, directory, keys, server};
+use super::{Options, clients, directory, keys, provider, server};
 
 /// The directory that the packaged systemd unit lets a node write to.
 pub(super) const DEFAULT_DATA: &str = "/var/lib/ottla";
@@ -196,8 +196,8 @@ impl Layout {
             "--data and the ports apply only to new nodes: to change a node, edit {}",
             directory::MANIFEST
         );
-        let first = next.nodes.first().unwrap_or(last);
-        let first_console = format!("https://{}/", first.address(first.http_port));
+        let console = |node: &Node| format!("https://{}/", node.address(node.http_port));
+        let consoles: Vec<_> = next.nodes.iter().map(console).collect();
         if self.nodes.is_empty() && next.nodes.len() == 1 {
             set(&mut next.settings, "flush.on.ack", "true");
         }
@@ -212,7 +212,8 @@ impl Layout {
         for setting in &options.config {
             next.configure(&options.on, &setting.key, &setting.value)?;
         }
-        options.provider.add_to(&mut next.settings, first_console);
+        options.provider.add_to(&mut next.settings, &consoles);
+        provider::keep_tokens_of_applications(&self.settings, &mut next.settings);
         next.aliases.extend_from_slice(&options.alias);
         next.aliases.sort();
         next.aliases.dedup();

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use ottla_config::Secret;
+use ottla_config::key::list_items;
 use ottla_platform::shell::shell_word;
 use ottla_security::files::read_secret;
 
@@ -19,6 +20,8 @@ pub(super) const SECRET_KEY: &str = "oidc.client.secret";
 const ISSUER_KEY: &str = "oidc.issuer";
 const CLIENT_KEY: &str = "oidc.client.id";
 const CONSOLE_KEY: &str = "oidc.console.url";
+pub(super) const MECHANISMS_KEY: &str = "sasl.enabled.mechanisms";
+pub(super) const MECHANISMS: &str = "SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER";
 const SECRET_BYTES_MIN: usize = 16;
 
 #[derive(Debug, clap::Args)]
@@ -33,8 +36,8 @@ pub(super) struct Flags {
     /// A file with the secret of that client, which is copied to the other secrets
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     oidc_secret_file: Option<PathBuf>,
-    /// The URL at which people open the console [default: that of the first node]
-    #[arg(long, value_name = "URL", help_heading = HEADING)]
+    /// The URLs of the consoles at which people sign in [default: those of all nodes]
+    #[arg(long, value_name = "URL,...", help_heading = HEADING)]
     oidc_console_url: Option<String>,
     /// Who may sign in: pairs such as groups=kafka, or * for everybody whom the provider knows
     #[arg(long, value_name = "CLAIM=VALUE,...", help_heading = HEADING)]
@@ -42,8 +45,8 @@ pub(super) struct Flags {
 }
 
 impl Flags {
-    /// Adds the flags to the settings of all nodes. `first_console` is the URL of the first node's.
-    pub(super) fn add_to(&self, settings: &mut BTreeMap<String, String>, first_console: String) {
+    /// Adds the flags to the settings of all nodes. `consoles` has the URL of each node's.
+    pub(super) fn add_to(&self, settings: &mut BTreeMap<String, String>, consoles: &[String]) {
         for (key, value) in [
             (ISSUER_KEY, &self.oidc_issuer),
             (CLIENT_KEY, &self.oidc_client_id),
@@ -55,7 +58,7 @@ impl Flags {
         if settings.contains_key(ISSUER_KEY) {
             settings
                 .entry(CONSOLE_KEY.to_owned())
-                .or_insert(first_console);
+                .or_insert_with(|| consoles.join(","));
         }
     }
 
@@ -96,6 +99,21 @@ pub(super) fn is_configured(settings: &BTreeMap<String, String>) -> bool {
     settings.contains_key(ISSUER_KEY)
 }
 
+/// The provider has turned tokens on. If it is removed, the tokens of another issuer must go on
+/// working.
+pub(super) fn keep_tokens_of_applications(
+    before: &BTreeMap<String, String>,
+    after: &mut BTreeMap<String, String>,
+) {
+    let has_issuer = after
+        .keys()
+        .any(|it| it.ends_with("sasl.oauthbearer.jwks.endpoint.url"));
+    if is_configured(before) && !is_configured(after) && has_issuer {
+        let mechanisms = after.entry(MECHANISMS_KEY.to_owned());
+        mechanisms.or_insert_with(|| MECHANISMS.to_owned());
+    }
+}
+
 pub(super) fn needs_secret_file(settings: &BTreeMap<String, String>) -> bool {
     is_configured(settings) && !settings.contains_key(SECRET_KEY)
 }
@@ -113,13 +131,20 @@ pub(super) fn steps(before: &Layout, layout: &Layout, authority: &str) -> Vec<St
     else {
         return Vec::new();
     };
+    let consoles = list_items(&console);
+    let these = if consoles.len() == 1 {
+        "this redirect URI"
+    } else {
+        "these redirect URIs"
+    };
     let mut steps = vec![format!(
-        "At the identity provider, register this redirect URI for the client {client}:\n\t{console}"
+        "At the identity provider, register {these} for the client {client}:\n\t{}",
+        consoles.join("\n\t")
     )];
     if !is_configured(&before.settings) {
         // Keycloak's full paths begin with a slash.
         let allowed = layout.settings.get("oidc.allow");
-        let has_paths = allowed.is_some_and(|it| it.contains("=/"));
+        let has_paths = allowed.is_some_and(|it| it.replace('"', "").contains("=/"));
         let group = if has_paths {
             "/kafka-admins"
         } else {
@@ -130,7 +155,7 @@ pub(super) fn steps(before: &Layout, layout: &Layout, authority: &str) -> Vec<St
              \tottla broker config set acl.groups.claim=groups\n\
              \tottla acl add --allow Group:{group} --operation all --cluster --topic '*' --group '*' --transactional-id '*'\n\
              Its members can then open the console, or run:\n\
-             \tottla login {} --tls-ca {authority}", shell_word(&console)
+             \tottla login {} --tls-ca {authority}", shell_word(consoles.first().unwrap_or(&""))
         ));
     }
     steps

@@ -188,10 +188,9 @@ fn add_security(file: &mut Properties, layout: &Layout) {
 }
 
 fn add_provider(file: &mut Properties, settings: &BTreeMap<String, String>) {
-    const MECHANISMS: &str = "sasl.enabled.mechanisms";
     file.section("People sign in through oidc.issuer. Applications can keep their passwords.");
-    if !settings.contains_key(MECHANISMS) {
-        file.set(MECHANISMS, "SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER");
+    if !settings.contains_key(provider::MECHANISMS_KEY) {
+        file.set(provider::MECHANISMS_KEY, provider::MECHANISMS);
     }
     if provider::needs_secret_file(settings) {
         add_secret(file, settings, provider::SECRET_KEY, provider::SECRET_FILE);
@@ -242,7 +241,7 @@ mod tests {
         .unwrap();
         let (text, config) = properties(&layout, &layout.nodes[1], false).unwrap();
         for line in [
-            "oidc.console.url=https://a:9644/",
+            "oidc.console.url=https://a:9644/,https://b:9644/,https://c:9644/",
             "config.providers=secrets",
             "oidc.client.secret=${secrets:${config.dir}:oidc.secret}",
         ] {

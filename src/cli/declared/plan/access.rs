@@ -5,18 +5,20 @@ use std::collections::BTreeSet;
 
 use ottla_config::acl_groups;
 use ottla_config::security::AuthorizerConfig;
+use ottla_config::share::{COPIES_RECORDS, DEAD_LETTER_TOPIC};
 use ottla_metadata::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use ottla_metadata::credential::ScramHash;
 use ottla_metadata::image::AclsImage;
 use ottla_metadata::schemas::acl_name;
 use ottla_platform::collect::CollectTree as _;
-use ottla_security::authorizer::{Authorizer, Caller, Resource};
+use ottla_security::authorizer::{Authorizer, Caller, LetterRoute, Resource};
 use ottla_security::principal::{self, EVERYBODY};
 
 use super::{Action, Effect, Planner, Risk, Step};
 use crate::acl::command_to_remove;
 use crate::acl::dormant::{self, GroupSupport};
 use crate::declared::state::{Id, State};
+use crate::quota;
 
 fn mechanisms(hashes: &[ScramHash]) -> String {
     let names: Vec<_> = hashes.iter().map(|it| it.mechanism()).collect();
@@ -181,7 +183,10 @@ impl Planner<'_> {
             self.plan.warnings.extend(dormant::affected(acls));
             let claim = wanted.settings.get(acl_groups::CLAIM);
             if claim != self.cluster.state.settings.get(acl_groups::CLAIM) {
-                support = GroupSupport::known(claim.is_some_and(|it| !it.is_empty()));
+                support = GroupSupport::known(
+                    claim.is_some_and(|it| !it.is_empty()),
+                    self.cluster.caller.has_subgroups,
+                );
             }
         }
         let principals = wanted.acls.iter().map(|it| it.principal.as_str());
@@ -189,6 +194,51 @@ impl Planner<'_> {
         self.plan
             .warnings
             .extend(dormant::warnings(groups, support));
+        let new = self.only_in(wanted, &self.cluster.state);
+        let others: Vec<_> = wanted
+            .acls
+            .iter()
+            .chain(&self.cluster.foreign_acls)
+            .collect();
+        self.plan
+            .warnings
+            .extend(dormant::near_misses(&new, &others));
+        let quotas = wanted.quotas.keys();
+        self.plan
+            .warnings
+            .extend(quotas.filter_map(quota::warning_on_group));
+    }
+
+    pub(super) fn warn_of_dead_letters(&mut self) {
+        let Some(before) = &self.cluster.letters else {
+            return;
+        };
+        let (wanted, found) = (&self.files.state, &self.cluster.state);
+        let mut after = before.clone();
+        after.acls.retain(|it| !found.acls.contains(it));
+        after.acls.extend(wanted.acls.iter().cloned());
+        after.change_group_settings(|key| {
+            let value = wanted.settings.get(key);
+            (value != found.settings.get(key)).then(|| value.is_some_and(|it| !it.is_empty()))
+        });
+        let is_managed =
+            |queue: &String| wanted.groups.contains_key(queue) || found.groups.contains_key(queue);
+        after.routes.retain(|it| !is_managed(&it.group));
+        for (queue, settings) in &wanted.groups {
+            let copies = settings.get(COPIES_RECORDS).is_some_and(|it| it == "true");
+            let Some(letters) = settings.get(DEAD_LETTER_TOPIC).filter(|_| copies) else {
+                continue;
+            };
+            let present = before.routes.iter().filter(|it| it.group == *queue);
+            let declared = wanted.queue_topics.get(queue).into_iter().flatten();
+            let sources = present.map(|it| &it.source).chain(declared);
+            after.routes.extend(sources.map(|source| LetterRoute {
+                group: queue.clone(),
+                source: source.clone(),
+                letters: letters.clone(),
+            }));
+        }
+        self.plan.warnings.extend(after.warnings_since(before));
     }
 
     pub(super) fn check_own_access(&mut self) {

@@ -71,6 +71,7 @@ fn downgrade_cases() -> Vec<DowngradeCase> {
         loss(Usage::MoveThrottles, 24, E::LosesMoveThrottles),
         loss(Usage::Healing, 27, E::LosesHealing),
         obstacle(Usage::AclGroups, 28, E::HasAclGroups),
+        obstacle(Usage::SubgroupDenies, 29, E::DeniesSubgroups),
     ]
 }
 
@@ -193,6 +194,18 @@ fn start_using_feature(world: &mut TestCluster, usage: Usage) {
                 "acl.groups.claim",
                 "groups",
             )]);
+        }
+        Usage::SubgroupDenies => {
+            let mut records = security_records();
+            records.retain_mut(|record| {
+                let Record::Acl { acl, .. } = record else {
+                    return false;
+                };
+                acl.principal = "Group:/a/*".to_owned();
+                acl.permission = ottla_metadata::acl::Permission::Deny;
+                true
+            });
+            world.apply(records);
         }
         Usage::HttpProduce => {
             world.apply(vec![config_record(Resource::Cluster, "http.produce", "on")]);

@@ -25,7 +25,12 @@ impl Cluster {
 /// The Deny was dropped as too wide, because it names another principal than the Allow.
 #[test]
 fn a_deny_comes_with_each_allow_that_may_be_for_the_same_user() {
-    for (allow, deny) in [("bob", "@temps"), ("@ops", "bob"), ("@ops", "@temps")] {
+    for (allow, deny) in [
+        ("bob", "@temps"),
+        ("@ops", "bob"),
+        ("@ops", "@temps"),
+        ("Kim@corp", "kim@corp"),
+    ] {
         let mut source = Cluster::with(
             TOPICS,
             &format!("Allow {allow} Read future,Deny {deny} Read *"),

@@ -1,7 +1,7 @@
 // Calls to the node: signing in, running commands, and running them again while a view is open.
 
 import { SignedOut, post, storedAs } from "./node.js";
-import { authorization, forgetLogin, hasLogin } from "./provider.js";
+import { authorization, endLogin, hasLogin } from "./provider.js";
 
 /** @import { Report } from "./reports" */
 
@@ -10,7 +10,7 @@ const SESSION = storedAs("ottla-session");
 /** Who is signed in, and whether this console changes things. The two `sees_` fields are Describe and DescribeConfigs on the cluster. */
 export const user = {
   principal: "", may_change: false, sees_cluster: false, sees_settings: false, has_outside_registry: false, version: "",
-  cluster_id: /** @type {string | null} */ (null), groups: /** @type {string[]} */ ([]),
+  cluster_id: /** @type {string | null} */ (null), groups: /** @type {string[]} */ ([]), groups_unknown: /** @type {string | null} */ (null),
 };
 
 /** @param {unknown} error */
@@ -46,8 +46,8 @@ export async function signIn(authorization) {
 }
 
 export async function signOut() {
-  forgetLogin();
-  await post("logout", {}, session()).finally(() => sessionStorage.removeItem(SESSION));
+  const ofPassword = post("logout", {}, session()).finally(() => sessionStorage.removeItem(SESSION));
+  await Promise.allSettled([ofPassword, endLogin()]);
 }
 
 /** @typedef {Record<string, string | number | boolean | undefined | string[]>} Flags Those that are empty or false are left out. */

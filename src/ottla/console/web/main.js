@@ -132,7 +132,8 @@ async function start() {
   }
   const readOnly = h("span", { title: "Start the node with http.console=write, or with users, to change things here." }, badge("read only", "dim"));
   const name = user.principal.replace(/^User:/, "");
-  fill(who, !user.may_change && readOnly, name !== "ANONYMOUS" && clip(name, 40), user.groups.length > 0 && groupsButton(), hasSession() && signOutButton());
+  const ownGroups = user.groups_unknown ? h("span", { title: user.groups_unknown }, badge("groups unknown", "dim")) : user.groups.length > 0 && groupsButton();
+  fill(who, !user.may_change && readOnly, name !== "ANONYMOUS" && clip(name, 40), ownGroups, hasSession() && signOutButton());
   showCluster();
   show();
 }
@@ -149,7 +150,7 @@ async function open() {
 const brand = h("a", { class: "brand", href: "#/" }, h("img", { src: "console/icon.svg", alt: "", width: 24, height: 24 }), "ottla");
 document.body.append(h("header", {}, brand, cluster, menu, who), main);
 addEventListener("hashchange", show);
-addEventListener("signed-out", () => user.principal && askForLogin());
+addEventListener("signed-out", () => user.principal && askForLogin("Your session has ended. Sign in again."));
 addEventListener("keydown", (event) => {
   const input = main.querySelector("input");
   if (event.key !== "/" || !input || document.querySelector("dialog, :is(input, textarea, select):focus")) return;

@@ -8,9 +8,13 @@ export const storedAs = (name) => (location.pathname === "/" ? name : `${locatio
 
 /** The node has refused a call. */
 export class Refusal extends Error {
-  /** @param {{ error: string, renewal?: string | null }} answer */
-  constructor(answer) {
+  /**
+   * @param {{ error: string, renewal?: string | null }} answer
+   * @param {number} status
+   */
+  constructor(answer, status) {
     super(answer.error);
+    this.status = status;
     this.answer = answer;
   }
 }
@@ -55,6 +59,6 @@ export async function post(name, body, headers = {}) {
     throw new Error(`A proxy answered in place of the node, with status ${response.status}. ${cure}`);
   }
   const answer = type.startsWith("application/json") ? await response.json() : { error: await response.text() };
-  if (!response.ok) throw response.status === 401 ? new SignedOut(answer) : new Refusal(answer);
+  if (!response.ok) throw new (response.status === 401 ? SignedOut : Refusal)(answer, response.status);
   return answer;
 }

@@ -7,6 +7,7 @@ import { Refusal, SignedOut, post, storedAs } from "./node.js";
 
 /** @typedef {{ token: string, renewal: string | null, renewAt: number, expiresAt: number }} Login */
 /** @typedef {{ token: string, renewal: string | null, lifetime_ms: number }} Grant */
+/** @typedef {{ console_url: string, console_urls?: string[] }} Offer */
 
 const LOGIN = storedAs("ottla-login");
 /** The verifier, the state and the route of a sign-in, while the tab is at the provider. */
@@ -29,6 +30,14 @@ const store = (login) => sessionStorage.setItem(LOGIN, JSON.stringify(login));
 export const hasLogin = () => stored() !== null;
 export const forgetLogin = () => sessionStorage.removeItem(LOGIN);
 
+/** Forgets the login, and tells the node. */
+export async function endLogin() {
+  const login = stored();
+  forgetLogin();
+  if (login?.renewal) await post("revoke", { renewal: login.renewal });
+  else if (login) await post("logout", {}, { authorization: `Bearer ${login.token}` });
+}
+
 /** @param {Grant} grant */
 function keep({ token, renewal, lifetime_ms }) {
   if (lifetime_ms <= MARGIN) throw new Error("The provider's token has already expired. Compare the clocks of the node and the provider.");
@@ -42,14 +51,34 @@ const random = () => toBase64Url(crypto.getRandomValues(new Uint8Array(32)));
 /** The address of this page, without a route. */
 export const pageAddress = () => location.origin + location.pathname;
 
-/** Goes to the provider, which sends the tab back with a code. */
-export async function visitProvider() {
+/**
+ * An address with the slash at its end that `pageAddress` has.
+ * @param {string} url
+ */
+export const asPage = (url) => new URL(url).href.replace(/\/?$/, "/");
+
+/**
+ * The fields that name this console as the one to come back to. The first one is the node's default, and a node of 0.1.7 refuses the field.
+ * @param {Offer} offer
+ */
+function ownConsole({ console_url, console_urls = [] }) {
+  const own = console_urls.find((url) => asPage(url) === pageAddress());
+  return own === console_url ? {} : { console: own };
+}
+
+/**
+ * Goes to the provider, which sends the tab back with a code.
+ * @param {boolean} [isRenewal] Then the visit does not stay in the tab's history.
+ */
+export async function visitProvider(isRenewal = false) {
+  const back = ownConsole(await post("provider", {}));
   const [verifier, state] = [random(), random()];
   const digest = await crypto.subtle.digest("SHA-256", new TextEncoder().encode(verifier));
-  const { url } = await post("begin", { holder: "page", challenge: toBase64Url(new Uint8Array(digest)), state });
-  sessionStorage.setItem(PENDING, JSON.stringify({ verifier, state, route: location.hash }));
+  const { url } = await post("begin", { holder: "page", ...back, challenge: toBase64Url(new Uint8Array(digest)), state });
+  sessionStorage.setItem(PENDING, JSON.stringify({ verifier, state, back, route: location.hash }));
   forgetLogin();
-  location.assign(url);
+  if (isRenewal) location.replace(url);
+  else location.assign(url);
 }
 
 /** Returns the provider's answer if the page's address has one, and removes it from the address and the tab's history. */
@@ -71,7 +100,7 @@ export async function finishSignIn(answer) {
   history.replaceState(null, "", location.pathname + pending.route);
   const code = answer.get("code");
   if (!code) throw new Error(`The provider has refused the sign-in: ${answer.get("error_description") ?? answer.get("error")}`);
-  keep(await post("finish", { holder: "page", code, verifier: pending.verifier }));
+  keep(await post("finish", { holder: "page", ...pending.back, code, verifier: pending.verifier }));
 }
 
 /** @param {Login} login */
@@ -107,7 +136,7 @@ export async function authorization() {
     throw new Error("Your login has expired. Copy what you have typed and leave the form, and the page signs you in again.");
   }
   // Other calls wait until the tab has left, or the attempt has failed.
-  leaving ??= visitProvider().then(() => new Promise((resume) => addEventListener("pageshow", () => resume(undefined), { once: true })));
+  leaving ??= visitProvider(true).then(() => new Promise((resume) => addEventListener("pageshow", () => resume(undefined), { once: true })));
   await leaving.finally(() => (leaving = undefined));
   return {};
 }

@@ -12,12 +12,14 @@ use super::super::admission::Lane;
 use super::super::guard::{Client, Guard};
 use super::super::intake::Intake;
 use super::super::routes::Response;
+use super::audit::{self, Event};
 use super::{Refusal, json_response};
 use crate::broker::Broker;
 use crate::clock;
 use crate::config::{Bracketed, Secret};
 use crate::metadata::feature::Feature;
-use crate::security::provider::{Grant, Holder, Provider, SignInError};
+use crate::security::groups;
+use crate::security::provider::{Attempt, Grant, Holder, Provider, SignInError};
 
 pub(super) const CALLS: [&str; 5] = ["provider", "begin", "finish", "renew", "revoke"];
 /// Room for a code or a sealed refresh token.
@@ -29,6 +31,9 @@ const BODY_WITHIN: Duration = Duration::from_secs(2);
 #[serde(deny_unknown_fields)]
 struct Begin {
     holder: Holder,
+    console: Option<String>,
+    #[serde(default)]
+    online: bool,
     challenge: String,
     state: String,
 }
@@ -37,6 +42,9 @@ struct Begin {
 #[serde(deny_unknown_fields)]
 struct Finish {
     holder: Holder,
+    console: Option<String>,
+    #[serde(default)]
+    online: bool,
     code: String,
     verifier: String,
 }
@@ -73,25 +81,31 @@ pub(super) async fn answer(
     let body = intake
         .read_body_within(BODY_WITHIN, Lane::SignIn, BODY_BYTES_MAX)
         .await?;
-    let error = match step(provider, broker, call, &body).await {
+    let error = match step(guard, provider, broker, client, call, &body).await {
         Ok(answer) => return Ok(json_response(StatusCode::OK, &answer)),
         Err(error) => error,
     };
     tracing::warn!(peer = %client.address, call, reason = %error, "a step of a sign-in has failed");
     let (status, renewal) = match &error {
         SignInError::Malformed(_) => (StatusCode::BAD_REQUEST, None),
-        SignInError::Refused(_) => (StatusCode::UNAUTHORIZED, None),
+        SignInError::Refused(_) | SignInError::Offline(_) => (StatusCode::UNAUTHORIZED, None),
         SignInError::Unavailable { renewal, .. } => {
             (StatusCode::SERVICE_UNAVAILABLE, renewal.as_ref())
         }
     };
-    let answer = json!({ "error": error.to_string(), "renewal": renewal.map(Secret::expose) });
+    let answer = json!({
+        "error": error.to_string(),
+        "renewal": renewal.map(Secret::expose),
+        "try_online": matches!(error, SignInError::Offline(_)),
+    });
     Ok(json_response(status, &answer))
 }
 
 async fn step(
+    guard: &Guard,
     provider: &Provider,
     broker: &Broker,
+    client: &Client,
     call: &str,
     body: &[u8],
 ) -> Result<Value, SignInError> {
@@ -99,25 +113,62 @@ async fn step(
     Ok(match call {
         "begin" => {
             let asked: Begin = parse(body)?;
-            let url = provider.begin(asked.holder, &asked.challenge, &asked.state);
-            json!({ "url": url.await? })
+            let attempt = Attempt {
+                holder: asked.holder,
+                console: asked.console,
+                is_online: asked.online,
+            };
+            json!({ "url": provider.begin(&attempt, &asked.challenge, &asked.state).await? })
         }
         "finish" => {
             let asked: Finish = parse(body)?;
-            let grant = provider.finish(cluster_id, asked.holder, &asked.code, &asked.verifier);
-            let mut answer = describe(&grant.await?);
+            let attempt = Attempt {
+                holder: asked.holder,
+                console: asked.console,
+                is_online: asked.online,
+            };
+            let grant = provider.finish(cluster_id, &attempt, &asked.code, &asked.verifier);
+            let mut grant = grant.await?;
+            let identity = &mut grant.identity;
+            let users = &guard.security.http.users;
+            users
+                .update_groups(identity)
+                .map_err(|it| SignInError::Refused(it.0))?;
+            audit::record(
+                guard,
+                client,
+                Event::SignIn,
+                &identity.principal,
+                &identity.groups,
+            )
+            .await;
+            let mut answer = describe(&grant, provider);
+            answer["groups_unknown"] = json!(groups::why_unknown(&grant.identity.groups));
             answer["listeners"] = listeners_for_people(broker);
             answer
         }
         "renew" => {
             let Sealed { renewal } = parse(body)?;
-            describe(&provider.renew(cluster_id, &renewal).await?)
+            describe(&provider.renew(cluster_id, &renewal).await?, provider)
         }
         "revoke" => {
             let Sealed { renewal } = parse(body)?;
-            json!({ "revoked": provider.revoke(cluster_id, &renewal).await? })
+            let revocation = provider.revoke(cluster_id, &renewal).await?;
+            if let Some(principal) = &revocation.principal {
+                let has_failed = revocation.outcome.is_err();
+                let event = if has_failed {
+                    Event::FailedSignOut
+                } else {
+                    Event::SignOut
+                };
+                audit::record(guard, client, event, principal, &[]).await;
+            }
+            json!({ "revoked": revocation.outcome? })
         }
-        _ => json!({ "console_url": provider.console_url() }),
+        _ => {
+            let urls = provider.console_urls();
+            json!({ "console_url": urls.first(), "console_urls": urls })
+        }
     })
 }
 
@@ -127,8 +178,8 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, SignInError> {
         .map_err(|_| SignInError::Malformed("the body does not have the fields of this call"))
 }
 
-/// The lifetime is relative, because the caller's clock may be wrong.
-fn describe(grant: &Grant) -> Value {
+/// The times are relative, because the caller's clock may be wrong.
+fn describe(grant: &Grant, provider: &Provider) -> Value {
     let now = clock::wall().as_millis();
     let left = grant
         .identity
@@ -138,7 +189,9 @@ fn describe(grant: &Grant) -> Value {
         "token": grant.token.expose(),
         "renewal": grant.renewal.as_ref().map(Secret::expose),
         "lifetime_ms": left.map(|left| left.max(0)),
+        "renewable_ms": grant.ends_ms.saturating_sub(now).max(0),
         "principal": &*grant.identity.principal,
+        "console_urls": provider.console_urls(),
     })
 }
 
