@@ -86,7 +86,7 @@ oidc:
   # The URL of the OpenID Connect provider. It turns on OAUTHBEARER beside SCRAM.
   issuer: ""
   clientId: ""
-  # The URL at which people open the console. Register it as the client's redirect URI.
+  # The URL at which people open the console, or several with commas between them. Register each as a redirect URI of the client.
   consoleUrl: ""
   # Who may sign in, such as groups=kafka, or "*" for everybody whom the provider knows.
   allow: ""
