@@ -19,12 +19,14 @@ CLIENT, SECRET, PASSWORD = "ottla", "the-secret-of-the-client", "the-same-for-al
 
 @dataclass(frozen=True)
 class Registration:
-    #: The address under which nodes and browsers reach the provider, such as that of a proxy.
-    address: str
-    redirect: str
+    #: The address of a proxy through which nodes and browsers reach the provider, if there is one.
+    address: str | None
+    redirects: list[str]
     token_seconds: int
     #: The groups of each person, whose email address is NAME@corp.example.
     people: dict[str, list[str]]
+    #: Those to whom Keycloak refuses offline access.
+    online: tuple[str, ...] = ()
 
 
 class Provider(Server):
@@ -35,7 +37,7 @@ class Provider(Server):
     def __init__(self, data: Path, registration: Registration) -> None:
         super().__init__(data)
         self.registration = registration
-        self.issuer = f"http://{registration.address}{self.path}"
+        self.issuer = f"http://{registration.address or self.bootstrap}{self.path}"
 
     def answers(self) -> bool:
         return get(self.bootstrap, f"{self.path}/.well-known/openid-configuration")[0] == 200
@@ -60,7 +62,7 @@ class OidcProvider(Provider):
         script = shutil.copy(CLIENTS / "provider/provider.mjs", WORK / self.part)
         given = self.registration
         return ["node", str(script), json.dumps({"port": self.port, "issuer": self.issuer, "client": CLIENT, "secret": SECRET,
-                                                 "redirect": given.redirect, "tokenSeconds": given.token_seconds, "people": given.people})]
+                                                 "redirects": given.redirects, "tokenSeconds": given.token_seconds, "people": given.people})]
 
 
 class Keycloak(Provider):
@@ -72,10 +74,11 @@ class Keycloak(Provider):
         given = self.registration
         mapper = {"name": "groups", "protocol": "openid-connect", "protocolMapper": "oidc-group-membership-mapper",
                   "config": {"claim.name": "groups", "full.path": "true", "id.token.claim": "true"}}
-        client = {"clientId": CLIENT, "secret": SECRET, "redirectUris": [given.redirect], "protocolMappers": [mapper],
+        client = {"clientId": CLIENT, "secret": SECRET, "redirectUris": given.redirects, "protocolMappers": [mapper],
                   "attributes": {"pkce.code.challenge.method": "S256"}}
         users = [{"username": name, "enabled": True, "email": f"{name}@corp.example", "emailVerified": True, "firstName": name, "lastName": "Test",
-                  "groups": groups, "realmRoles": ["offline_access"], "credentials": [{"type": "password", "value": PASSWORD}]}
+                  "groups": groups, "realmRoles": [] if name in given.online else ["offline_access"],
+                  "credentials": [{"type": "password", "value": PASSWORD}]}
                  for name, groups in given.people.items()]
         names = {group.removeprefix("/") for groups in given.people.values() for group in groups}
         return {"realm": "corp", "enabled": True, "accessTokenLifespan": given.token_seconds, "revokeRefreshToken": True,

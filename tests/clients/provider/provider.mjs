@@ -2,11 +2,11 @@
 
 import Provider from "oidc-provider";
 
-const { port, issuer, client, secret, redirect, tokenSeconds, people } = JSON.parse(process.argv[2]);
+const { port, issuer, client, secret, redirects, tokenSeconds, people } = JSON.parse(process.argv[2]);
 const claimsOf = (sub) => ({ sub, email: `${sub}@corp.example`, email_verified: true, groups: people[sub] });
 
 new Provider(issuer, {
-  clients: [{ client_id: client, client_secret: secret, redirect_uris: [redirect], grant_types: ["authorization_code", "refresh_token"] }],
+  clients: [{ client_id: client, client_secret: secret, redirect_uris: redirects, grant_types: ["authorization_code", "refresh_token"] }],
   claims: { openid: ["sub"], email: ["email", "email_verified"], profile: ["groups"] },
   conformIdTokenClaims: false,
   features: { revocation: { enabled: true } },

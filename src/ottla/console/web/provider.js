@@ -30,12 +30,11 @@ const store = (login) => sessionStorage.setItem(LOGIN, JSON.stringify(login));
 export const hasLogin = () => stored() !== null;
 export const forgetLogin = () => sessionStorage.removeItem(LOGIN);
 
-/** Forgets the login, and tells the node. */
+/** Forgets the login, and tells the node. It revokes nothing, because Keycloak would end the logins of commands from the same browser too. */
 export async function endLogin() {
   const login = stored();
   forgetLogin();
-  if (login?.renewal) await post("revoke", { renewal: login.renewal });
-  else if (login) await post("logout", {}, { authorization: `Bearer ${login.token}` });
+  if (login) await post("logout", {}, { authorization: `Bearer ${login.token}` });
 }
 
 /** @param {Grant} grant */
