@@ -19,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_metadata::BrokerId;
 
 use super::Loads;
-use crate::Room;
 use crate::flaws::{Flaw, Inspection};
+use crate::{Place, Room};
 
 /// Why replicas move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,11 +71,14 @@ impl Loads<'_> {
     }
 
     pub(super) fn is_available(&self, position: usize, id: BrokerId) -> bool {
-        let takes_replicas = self.places.get(&id).is_some_and(|place| {
+        let takes_replicas = |place: &Place| {
             place.room == Room::Open
                 || (place.room == Room::Drained && self.motive == Motive::Needed)
-        });
-        takes_replicas && !self.has_replica(position, id) && !self.is_unusable(position, id)
+        };
+        // Most candidates of a large plan fail the first test, which is also the cheapest.
+        !self.has_replica(position, id)
+            && self.places.get(&id).is_some_and(takes_replicas)
+            && !self.is_unusable(position, id)
     }
 
     /// A broker without a rack may be in any rack, so it cannot stand in for one that has a rack.
