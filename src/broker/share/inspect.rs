@@ -164,11 +164,6 @@ async fn inspect_local_partition(
     } else if wanted.has_work && !is_mirrored_or_read_only(cx, wanted) {
         SharePartition::attach_session(cx, group, &replica).detach_session();
     }
-    if answer.trouble.is_none() {
-        let message =
-            problems::withheld_copies_message(&cx.broker, group.as_str(), replica.topic());
-        answer.trouble = message.map(Into::into);
-    }
     let led = partitions::await_leader_view(cx, &replica, LeaderEpoch::ZERO).await?;
     answer.log_start_offset = log::start_offset(&cx.broker, &replica, &led);
     answer.high_watermark = led.high_watermark().get();

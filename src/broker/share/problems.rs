@@ -76,17 +76,6 @@ pub(super) fn withheld_copies_problem(
     Some(Problem::new(Code::DeadLettersWithheld, message).affecting("group", [group]))
 }
 
-/// The same as a message for a client.
-pub(super) fn withheld_copies_message(
-    broker: &Broker,
-    group: &str,
-    source: &str,
-) -> Option<String> {
-    let config = dead_letter_config(broker, &broker.metadata.load(), group);
-    let reason = reason_to_withhold_copies(broker, group, source, &config)?;
-    Some(format!("The group {reason}."))
-}
-
 /// Returns the reason if the settings prevent the group from writing dead letters.
 pub(crate) fn dead_letter_config_error(
     broker: &Broker,

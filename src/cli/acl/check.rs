@@ -156,6 +156,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
     for warning in dormant::warnings(asked.chain(of_groups.iter().copied()), support) {
         say(&format!("warning: {warning}"));
     }
+    // The name of a directory's group has commas too.
+    let is_list = |name: &&String| name.contains(',') && !name.contains('=');
+    if let Some(name) = options.member_of.iter().find(is_list) {
+        say(&format!(
+            "warning: {name} was checked as one group: repeat --member-of for each group"
+        ));
+    }
     if matches!(support, GroupSupport::On { .. }) && groups.is_empty() && !of_groups.is_empty() {
         say("some ACLs of this resource apply to groups: name those of the user with --member-of");
     }

@@ -164,7 +164,8 @@ pub(crate) fn affected<'a>(acls: impl Iterator<Item = &'a Acl>) -> Option<String
     let lines: Vec<_> = of_groups.map(Acl::to_string).collect();
     (!lines.is_empty()).then(|| {
         format!(
-            "the settings for groups decide whom these ACLs match, and a token without the claim gets every Deny:\n  {}",
+            "the settings for groups decide whom these ACLs match. Without {CLAIM} they match nobody, so their Denies stop nobody. \
+             With it, a token that lacks the claim gets every Deny:\n  {}",
             lines.join("\n  ")
         )
     })

@@ -65,7 +65,9 @@ pub(super) async fn check(
     let probe = |url| Console::new(url, Some(trust.clone())).probe();
     let probes: JoinSet<_> = urls.into_iter().map(probe).collect();
     for error in probes.join_all().await.into_iter().filter_map(Result::err) {
-        notes.warn(format!("a sign-in from this machine would fail: {error}"));
+        notes.warn(format!(
+            "this machine cannot sign in at one of the consoles: {error}"
+        ));
     }
 }
 

@@ -48,7 +48,7 @@ struct Kept {
     /// When renewals end. Release 0.1.7 does not know that.
     #[serde(default)]
     ends_ms: Option<i64>,
-    /// Why a renewal was refused.
+    /// Why the last renewal was refused or has failed.
     #[serde(default)]
     refusal: Option<String>,
 }
@@ -195,7 +195,8 @@ impl SavedLogin {
                 kept.renewal = None;
                 kept.refusal = Some(reason.clone());
             }
-            Err(CallError::Failed { renewal, .. }) => {
+            Err(failure @ CallError::Failed { renewal, .. }) => {
+                kept.refusal = Some(failure.to_string());
                 kept.renewal = renewal.clone().or_else(|| kept.renewal.take());
                 kept.renew_at_ms = now_ms() + RETRY_AFTER_MS;
             }

@@ -54,7 +54,9 @@ pub(super) fn admit(config: &ProviderConfig, claims: &Value) -> Result<String, R
         Some(claim) => format!(
             "the provider has left the claim {claim:?} out of the token, as Entra ID does above 200 groups: use application roles"
         ),
-        None => "the token has none of the claims and values in oidc.allow".to_owned(),
+        None => "the token has none of the claims and values in oidc.allow, which must match exactly: a * is no wildcard, and a \
+                 string with commas is one value"
+            .to_owned(),
     };
     Err(Refusal(format!(
         "{:?} may not sign in to this cluster, because {reason}",

@@ -276,8 +276,10 @@ fn a1_dead_letters_copy_no_job_for_a_user_who_may_not_read_it() {
         "{letter}"
     );
     let said = lab.try_run("group describe g", "").stderr();
-    assert!(said.contains("User:eve may read topic dlq.t"), "{said}");
+    assert!(said.contains("would have been disclosed"), "{said}");
     lab.until_problem("dead-letters-withheld", "group:g");
+    // A worker that drains the queue took the withholding for a reason to fail.
+    assert_eq!(lab.run("consume t --queue g --exit", ""), "");
 
     lab.run("acl add --allow User:eve --operation read --topic t", "");
     lab.until_cured("dead-letters-withheld");

@@ -155,7 +155,8 @@ impl Parser<'_> {
     /// principal that the cluster holds.
     fn principal(&mut self, item: &Node) -> Result<String> {
         let text = item.text()?;
-        if text.ends_with('*') && ![WILDCARD, EVERYBODY].contains(&text) {
+        let is_user = !text.starts_with(GROUP);
+        if is_user && text.ends_with('*') && ![WILDCARD, EVERYBODY].contains(&text) {
             let warning = item.error(format!(
                 "users have no prefixes, so {text:?} matches only a user with a * in its name"
             ));
