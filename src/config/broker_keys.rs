@@ -71,13 +71,16 @@ keys! {
         .doc("Whether the controller moves leadership back to each partition's preferred (first) replica once that replica is in \
               sync again.");
     pub BALANCE_ENABLE = key("balance.enable", Kind::Boolean).default("false").dynamic()
+        .unknown_to_kafka()
         .doc("Whether the controller spreads replicas, their bytes and preferred leaders evenly over the brokers, a few \
               partitions at a time.");
     pub(crate) BALANCE_REPAIR_AFTER_MS = key("balance.repair.after.ms", Kind::Long)
         .default("1800000").valid(Valid::BetweenOr(1000, i64::MAX, -1)).dynamic()
+        .unknown_to_kafka()
         .doc("How long a broker may be down, or a data directory failed, before the controller replaces its replicas; -1 turns \
               this healing off. It needs feature level 27, and the upgrade to that level sets it to -1 unless it has a value.");
     pub(crate) BROKER_ASSIGNMENTS = key(ASSIGNMENTS, Kind::String).default("all").valid(Valid::OneOf(Assignments::VALUES)).dynamic()
+        .unknown_to_kafka()
         .doc("What the controller may assign to this broker: `all`, `replicas` (it leads only where no other broker can), or \
               `none`. `ottla broker drain`, `decommission` and `recommission` set it.");
     pub(crate) BROKER_HEARTBEAT_INTERVAL_MS = key("broker.heartbeat.interval.ms", Kind::Int).default("2000")
@@ -90,9 +93,11 @@ keys! {
         .doc("The controller fences a broker that sends no heartbeat for this long. Unless you set it, a broker that no node can \
               reach leaves the in-sync replicas of the partitions that it follows after about a second.");
     pub(crate) BROKER_SIDELINE_ENABLE = key("broker.sideline.enable", Kind::Boolean).default("true").dynamic()
+        .unknown_to_kafka()
         .doc("Whether the controller moves leadership away from (sidelines) a broker that is slow or unreachable, and takes an \
               unresponsive follower out of the in-sync replicas before its session times out.");
     pub(crate) CLIENT_STATE_MAX_BYTES = key("client.state.max.bytes", Kind::Long).valid(Valid::AtLeast(0)).dynamic()
+        .unknown_to_kafka()
         .doc("The memory for the groups, members, producer ids, transactional ids, sessions and metric series of all clients. Near \
               this limit, the broker refuses new ones, first to the client that holds the most. Without it, the broker refuses them \
               only if they take a quarter of the node's memory while 40 % of that memory is in use.");
@@ -134,15 +139,18 @@ keys! {
         .doc("Whether topics can be deleted.");
     pub DELETE_TOPIC_RETENTION_FREE_PERCENT = key("delete.topic.retention.free.percent", Kind::Int)
         .default("20").valid(Valid::Between(0, 100)).dynamic()
+        .unknown_to_kafka()
         .doc("When less than this share of a data directory's disk is free, the oldest deleted topics that are kept on it are \
               purged early.");
     pub(crate) DELETE_TOPIC_RETENTION_MS = key("delete.topic.retention.ms", Kind::Long)
         .default("86400000").valid(Valid::AtLeast(0)).dynamic()
+        .unknown_to_kafka()
         .doc("How long a deleted topic is kept, so that `ottla topic restore` can bring it back; 0 removes it at once. It needs \
               feature level 8, and the upgrade to that level sets it to 0 unless it has a value.");
     pub(crate) FETCH_MAX_BYTES = key("fetch.max.bytes", Kind::Int).default("57671680").valid(Valid::AtLeast(1024))
         .doc("The maximum size of a fetch response in bytes, even if the client asks for more.");
     pub(crate) FLUSH_ON_ACK = key("flush.on.ack", Kind::Boolean).default("false").dynamic()
+        .unknown_to_kafka()
         .doc("Default of the topic config of the same name.");
     pub(crate) FOLLOWER_REPLICATION_THROTTLED_RATE = key("follower.replication.throttled.rate", Kind::Long)
         .default("9223372036854775807").valid(Valid::AtLeast(0)).dynamic()
@@ -216,6 +224,7 @@ keys! {
     pub(crate) HTTP_LISTENER = key("http.listener", Kind::String).default(super::DEFAULT_HTTP)
         .doc("Where the console, metrics and health are served: HOST:PORT, or off.");
     pub(crate) HTTP_PRODUCE = key("http.produce", Kind::String).default("auto").valid(Valid::OneOf(&["auto", "on", "off"])).dynamic()
+        .unknown_to_kafka()
         .doc("Whether clients can produce records over HTTP. With `auto`, a cluster without logins serves only the node's own \
               machine; with `on`, every machine. An upgrade of the cluster to feature level 22 sets this to off.");
     pub(crate) INTER_BROKER_LISTENER_NAME = key("inter.broker.listener.name", Kind::String)
@@ -323,8 +332,10 @@ keys! {
         .doc("Default of the topic config segment.ms.");
     pub(crate) LOG_SCRUB_BYTES_PER_SECOND = key("log.scrub.bytes.per.second", Kind::Long)
         .default("8388608").valid(Valid::AtLeast(1)).dynamic()
+        .unknown_to_kafka()
         .doc("How fast the scrubber reads. A scheduled pass reads faster if it could not finish within log.scrub.interval.ms otherwise.");
     pub(crate) LOG_SCRUB_INTERVAL_MS = key("log.scrub.interval.ms", Kind::Long).default("604800000").valid(Valid::AtLeast(0)).dynamic()
+        .unknown_to_kafka()
         .doc("The time between the starts of two passes of the scrubber, which reads all logs of the node to find damage. 0 turns the \
               scheduled passes off.");
     pub(crate) LOG_SEGMENT_BYTES = key("log.segment.bytes", Kind::Int).default("1073741824").valid(Valid::AtLeast(1_048_576)).dynamic()
@@ -417,6 +428,7 @@ keys! {
         .doc("With org.apache.kafka.common.replica.RackAwareReplicaSelector, consumers read from a replica in their client.rack. \
               Otherwise they read from the leader.");
     pub(crate) REQUEST_SLOW_MS = key("request.slow.ms", Kind::Long).default("1000").valid(Valid::AtLeast(-1)).dynamic()
+        .unknown_to_kafka()
         .doc("The broker logs requests that take at least this long, with a breakdown of their time; -1 turns that off.");
     pub(crate) REQUEST_TIMEOUT_MS = key("request.timeout.ms", Kind::Int).default("30000")
         .doc("How long a broker waits for another node's answer.");
@@ -457,6 +469,7 @@ keys! {
         .doc("Default of the topic config of the same name.");
     pub(crate) VALIDATE_RECORDS = key("validate.records", Kind::String)
         .default("full").valid(Valid::OneOf(&["auto", "full", "header"])).dynamic()
+        .unknown_to_kafka()
         .doc("Default of the topic config of the same name.");
 }
 

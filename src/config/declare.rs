@@ -36,6 +36,7 @@ pub(crate) const fn key(name: &'static str, kind: Kind) -> Declaration {
         valid: Valid::Any,
         update: Update::ReadOnly,
         effect: Effect::Used,
+        is_unknown_to_kafka: false,
         doc: "",
     })
 }
@@ -62,6 +63,12 @@ impl Declaration {
     /// Marks a setting that ottla stores without acting on it.
     pub(crate) const fn unused(mut self) -> Self {
         self.0.effect = Effect::Unused;
+        self
+    }
+
+    /// Marks a setting that Kafka's tools do not know.
+    pub(crate) const fn unknown_to_kafka(mut self) -> Self {
+        self.0.is_unknown_to_kafka = true;
         self
     }
 

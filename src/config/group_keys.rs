@@ -42,6 +42,7 @@ keys! {
         .for_groups(None);
     pub(crate) SHARE_ASSIGNMENT_MODE = key("share.assignment.mode", Kind::String)
         .default("all").valid(Valid::OneOf(&["all", "divided"]))
+        .unknown_to_kafka()
         .doc("With `all`, every member of a share group fetches from all partitions. With `divided`, and below feature level 17, \
               the members divide the partitions, so one that hangs holds up its own.")
         .for_groups(None);
@@ -68,9 +69,11 @@ keys! {
         .doc("Whether members of a share group may renew their locks.")
         .for_groups(None);
     pub(crate) SHARE_RETRY_DELAY_MAX_MS = key("share.retry.delay.max.ms", Kind::Int).default("3600000").valid(Valid::AtLeast(0))
+        .unknown_to_kafka()
         .doc("The longest time that a share group waits before it delivers a failed record again.")
         .for_groups(None);
     pub(crate) SHARE_RETRY_DELAY_MS = key("share.retry.delay.ms", Kind::Int).default("0").valid(Valid::AtLeast(0))
+        .unknown_to_kafka()
         .doc("How long a share group waits before it delivers a failed record again. The delay doubles with each further \
               failure. With 0, there is no delay.")
         .for_groups(None);

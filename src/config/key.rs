@@ -125,6 +125,9 @@ pub struct ConfigKey {
     pub update: Update,
     /// Whether ottla acts on it.
     pub effect: Effect,
+    /// Whether Kafka's tools do not know it. A request that replaces all settings then keeps it. Only
+    /// keys that can be set at run time have this mark.
+    pub is_unknown_to_kafka: bool,
     /// A description for users, in one or two sentences.
     pub doc: &'static str,
 }

@@ -18,6 +18,7 @@ keys! {
         .doc("What other machines may do with the schema registry over HTTP if the cluster has no logins. With `local`, they are \
               refused.");
     pub(crate) SCHEMA_REGISTRY_ENABLE = key("schema.registry.enable", Kind::Boolean).default("true").dynamic()
+        .unknown_to_kafka()
         .doc("Whether the brokers serve the schema registry. An upgrade of the cluster to feature level 18 sets this to false.");
     pub(crate) SCHEMA_REGISTRY_LISTENER = key("schema.registry.listener", Kind::String).default("off")
         .doc("A further HTTP address that serves only the schema registry, such as :8081. It uses TLS if http.listener does.");

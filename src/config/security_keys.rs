@@ -50,9 +50,11 @@ keys! {
     pub(super) static SECURITY_KEYS: &[ConfigKey];
 
     pub(crate) ACL_GROUPS_CLAIM = key("acl.groups.claim", Kind::String).dynamic()
+        .unknown_to_kafka()
         .doc("The claim of a token that lists its user's groups, as a name or a JSON pointer. With it, ACLs for Group:NAME match \
               the members. Set it for the whole cluster, with `ottla broker config set`.");
     pub(crate) ACL_GROUPS_ISSUERS = key("acl.groups.issuers", Kind::List).dynamic()
+        .unknown_to_kafka()
         .doc("The issuers whose groups count, as their tokens name them. By default, only people who sign in through oidc.issuer \
               have groups. Set it for the whole cluster.");
     pub(crate) ADMIN_PASSWORD = key("admin.password", Kind::Password)

@@ -103,6 +103,7 @@ keys! {
 
     #[expect(dead_code, reason = "it is read through the name that `ottla_metadata` defines")]
     pub(crate) BACKUP_EXCLUDE = key(remote::BACKUP_EXCLUDE, Kind::Boolean).default("false")
+        .unknown_to_kafka()
         .doc("Whether backups leave out the topic's records. They still hold its settings. Internal topics are always backed up.")
         .for_topics(&[]);
     pub CLEANUP_POLICY = key("cleanup.policy", Kind::List).default("delete").valid(Valid::ListOf(&["compact", "delete"]))
@@ -124,20 +125,25 @@ keys! {
         .doc("The zstd level used when compression.type is zstd.")
         .for_topics(&[synonym(broker_keys::COMPRESSION_ZSTD_LEVEL)]);
     pub(crate) CONFLUENT_KEY_SCHEMA_VALIDATION = key("confluent.key.schema.validation", Kind::Boolean).default("false")
+        .unknown_to_kafka()
         .doc("Whether the broker rejects a record whose key lacks the id of a schema in the key's subject.")
         .for_topics(&[]);
     pub(crate) CONFLUENT_KEY_SUBJECT_NAME_STRATEGY = key("confluent.key.subject.name.strategy", Kind::String)
         .default(TOPIC_NAME_STRATEGY).valid(Valid::OneOf(&[TOPIC_NAME_STRATEGY, RECORD_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY]))
+        .unknown_to_kafka()
         .doc("How the broker finds the subject of a key when it validates schema ids.")
         .for_topics(&[]);
     pub(crate) CONFLUENT_VALUE_SCHEMA_VALIDATION = key("confluent.value.schema.validation", Kind::Boolean).default("false")
+        .unknown_to_kafka()
         .doc("Whether the broker rejects a record whose value lacks the id of a schema in the value's subject.")
         .for_topics(&[]);
     pub(crate) CONFLUENT_VALUE_SUBJECT_NAME_STRATEGY = key("confluent.value.subject.name.strategy", Kind::String)
         .default(TOPIC_NAME_STRATEGY).valid(Valid::OneOf(&[TOPIC_NAME_STRATEGY, RECORD_NAME_STRATEGY, TOPIC_RECORD_NAME_STRATEGY]))
+        .unknown_to_kafka()
         .doc("How the broker finds the subject of a value when it validates schema ids.")
         .for_topics(&[]);
     pub DELETE_PROTECTION = key("delete.protection", Kind::Boolean).default("false")
+        .unknown_to_kafka()
         .doc("Whether requests to delete the topic are refused. Retention and DeleteRecords still remove its records.")
         .for_topics(&[]);
     pub DELETE_RETENTION_MS = key("delete.retention.ms", Kind::Long).default("86400000").valid(Valid::AtLeast(0))
@@ -145,6 +151,7 @@ keys! {
               see every deletion.")
         .for_topics(&[synonym(broker_keys::LOG_CLEANER_DELETE_RETENTION_MS)]);
     pub(crate) ERRORS_DEADLETTERQUEUE_GROUP_ENABLE = key("errors.deadletterqueue.group.enable", Kind::Boolean).default("false")
+        .unknown_to_kafka()
         .doc("Allows share groups to write undeliverable records to this topic.")
         .for_topics(&[]);
     pub(crate) FILE_DELETE_DELAY_MS = key("file.delete.delay.ms", Kind::Long).default("60000").valid(Valid::AtLeast(0))
@@ -158,6 +165,7 @@ keys! {
         .doc("The log is synced to disk when records are this old and not yet synced.")
         .for_topics(&[synonym(broker_keys::LOG_FLUSH_INTERVAL_MS), synonym(broker_keys::LOG_FLUSH_SCHEDULER_INTERVAL_MS)]);
     pub FLUSH_ON_ACK = key("flush.on.ack", Kind::Boolean).default("false")
+        .unknown_to_kafka()
         .doc("A record is acknowledged with acks=all only once every in-sync replica has synced it to disk. While any of your \
             topics has this setting, transactions and committed offsets wait for the disk too.")
         .for_topics(&[synonym(broker_keys::FLUSH_ON_ACK)]);
@@ -245,6 +253,7 @@ keys! {
             in_hours(broker_keys::LOG_RETENTION_HOURS),
         ]);
     pub(crate) SCHEMA_REGISTRY_MANAGED = key(schemas::MANAGED, Kind::Boolean).default("false")
+        .unknown_to_kafka()
         .doc("On the topic _schemas, whether ottla's schema registry is its only writer. It has no effect on other topics.")
         .for_topics(&[]);
     pub(crate) SEGMENT_BYTES = key("segment.bytes", Kind::Int).default("1073741824").valid(Valid::AtLeast(1_048_576))
@@ -263,6 +272,7 @@ keys! {
         .doc("Whether a replica outside the ISR may become the leader as a last resort, which can lose acknowledged records.")
         .for_topics(&[synonym(broker_keys::UNCLEAN_LEADER_ELECTION_ENABLE)]);
     pub(crate) VALIDATE_RECORDS = key("validate.records", Kind::String).default("full").valid(Valid::OneOf(&["auto", "full", "header"]))
+        .unknown_to_kafka()
         .doc("How the broker validates a batch before acknowledging it. `full` checks each record, decompressing if necessary. \
               `auto` checks each record of an uncompressed batch, but only the header of a compressed one. `header` checks only the \
               header. Unchecked records may be unreadable for consumers, so use `auto` or `header` only if you trust all producers.")

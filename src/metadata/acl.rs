@@ -4,6 +4,7 @@
 //! Do not reorder the enum variants: the metadata log stores them by position, since format
 //! version 4.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
@@ -198,5 +199,106 @@ impl AclFilter {
             && field_matches(self.host.as_ref(), &acl.host)
             && field_matches(self.operation.as_ref(), &acl.operation)
             && field_matches(self.permission.as_ref(), &acl.permission)
+    }
+}
+
+/// The ACLs that each filter matches. Tools send one filter for each ACL, so this looks the filters up
+/// instead of trying all of them on every ACL.
+pub fn matches_of_each<'a>(
+    filters: &[AclFilter],
+    acls: impl Iterator<Item = &'a Acl>,
+) -> Vec<Vec<Acl>> {
+    let mut by_exact_name = BTreeMap::<_, Vec<usize>>::new();
+    let mut by_covered_name = BTreeMap::<_, Vec<usize>>::new();
+    for (position, filter) in filters.iter().enumerate() {
+        let whose = (filter.principal.as_deref(), filter.host.as_deref());
+        let positions = match (filter.pattern, filter.name.as_deref()) {
+            (PatternFilter::Match, Some(name)) => by_covered_name.entry((whose, name)).or_default(),
+            (_, name) => by_exact_name.entry((whose, name)).or_default(),
+        };
+        positions.push(position);
+    }
+    let mut matches = vec![Vec::new(); filters.len()];
+    for acl in acls {
+        let name = acl.name.as_str();
+        let principal = Some(acl.principal.as_str());
+        let host = Some(acl.host.as_str());
+        for whose in [
+            (None, None),
+            (principal, None),
+            (None, host),
+            (principal, host),
+        ] {
+            let exact = [None, Some(name)].map(|name| by_exact_name.get(&(whose, name)));
+            let first_covered = if acl.covers("") { "" } else { name };
+            let covered = by_covered_name
+                .range((whose, first_covered)..)
+                .take_while(|((other, name), _)| *other == whose && acl.covers(name))
+                .map(|(_, positions)| positions);
+            for &position in exact.into_iter().flatten().chain(covered).flatten() {
+                if let Some((filter, found)) = filters.get(position).zip(matches.get_mut(position))
+                    && filter.matches(acl)
+                {
+                    found.push(acl.clone());
+                }
+            }
+        }
+    }
+    matches
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NAMES: [&str; 5] = ["*", "a", "ab", "abc", "b"];
+
+    fn combinations() -> impl Iterator<Item = [Option<&'static str>; 3]> {
+        let or_any = |all: &'static [&'static str]| all.iter().copied().map(Some).chain([None]);
+        or_any(&NAMES).flat_map(move |name| {
+            or_any(&["User:x", "User:y"]).flat_map(move |principal| {
+                or_any(&["*", "10.0.0.1"]).map(move |host| [name, principal, host])
+            })
+        })
+    }
+
+    #[test]
+    fn the_lookup_finds_what_trying_each_filter_finds() {
+        let mut acls = Vec::new();
+        let mut filters = Vec::new();
+        for [name, principal, host] in combinations() {
+            let types = [PatternType::Literal, PatternType::Prefixed];
+            let exact = types.map(PatternFilter::Exactly).into_iter();
+            for pattern in exact.chain([PatternFilter::Any, PatternFilter::Match]) {
+                filters.extend([None, Some(Operation::Write)].map(|operation| AclFilter {
+                    resource_type: None,
+                    pattern,
+                    name: name.map(str::to_owned),
+                    principal: principal.map(str::to_owned),
+                    host: host.map(str::to_owned),
+                    operation,
+                    permission: None,
+                }));
+            }
+            if let [Some(name), Some(principal), Some(host)] = [name, principal, host] {
+                acls.extend(types.map(|pattern_type| Acl {
+                    resource_type: ResourceType::Topic,
+                    pattern_type,
+                    name: name.to_owned(),
+                    principal: principal.to_owned(),
+                    host: host.to_owned(),
+                    operation: Operation::Read,
+                    permission: Permission::Allow,
+                }));
+            }
+        }
+        for (filter, found) in filters.iter().zip(matches_of_each(&filters, acls.iter())) {
+            let expected: Vec<_> = acls
+                .iter()
+                .filter(|it| filter.matches(it))
+                .cloned()
+                .collect();
+            assert_eq!(found, expected, "{filter:?}");
+        }
     }
 }

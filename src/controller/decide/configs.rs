@@ -30,7 +30,7 @@ use ottla_metadata::mirror::{NO_MIRROR, follows_source, follows_source_of, is_ab
 use ottla_metadata::record::Record;
 use ottla_metadata::remote::BACKUP_EXCLUDE;
 use ottla_metadata::{
-    BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage, is_internal, schemas,
+    BrokerId, ConfigResource, MetadataImage, Overrides, PartitionImage, is_internal,
 };
 
 use crate::Sessions;
@@ -156,20 +156,12 @@ fn alter_resource_configs(
                 .iter()
                 .map(|(key, value)| refuse_null_value(key, value.as_deref()))
                 .collect::<Result<_, _>>()?;
-            // A request that replaces all configs normally removes the keys that it omits. Keep the
-            // following keys anyway, because Kafka's tools do not know them.
-            for key in [
-                DELETED_TOPIC_RETENTION,
-                registry::ENABLE,
-                http_produce::KEY,
-                healing::KEY,
-                schemas::MANAGED,
-                acl_groups::CLAIM,
-                acl_groups::ISSUERS,
-            ] {
-                if let Some(value) = old.get(key) {
-                    new.entry(key.to_owned()).or_insert_with(|| value.clone());
-                }
+            // A tool that does not know a key cannot mean to remove it.
+            for (key, value) in old
+                .iter()
+                .filter(|(key, _)| is_unknown_to_kafka(&resource, key))
+            {
+                new.entry(key.clone()).or_insert_with(|| value.clone());
             }
             new
         }
@@ -291,6 +283,19 @@ fn alter_resource_configs(
         check_no_election_trusts_unsynced_logs(settings, image, &resource, &facts)?;
     }
     Ok(facts)
+}
+
+fn is_unknown_to_kafka(resource: &ConfigResource, name: &str) -> bool {
+    let key = match resource {
+        ConfigResource::Topic(_) => topic_keys::find(name).map(|it| it.key),
+        ConfigResource::Broker(_) | ConfigResource::Cluster => broker_keys::find(name),
+        ConfigResource::Group(_) => {
+            let mut keys = group_keys::GROUP_KEYS.iter().map(|it| it.key);
+            keys.find(|it| it.name == name)
+        }
+        ConfigResource::ClientMetrics(_) => None,
+    };
+    key.is_some_and(|it| it.is_unknown_to_kafka)
 }
 
 /// Refuses to make a partition wait for the disk while it has no leader, or has replicas outside the

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::acl::{Acl, AclFilter};
+use ottla_metadata::acl::{Acl, AclFilter, matches_of_each};
 use ottla_metadata::credential::ScramHash;
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
@@ -50,14 +50,11 @@ pub(super) fn create_acls(
 /// Deletes ACLs. The outcome lists the matches of each filter, so an ACL that two filters match
 /// appears twice.
 pub(super) fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Vec<Vec<Acl>>> {
-    let matched = filters.iter().map(|filter| {
-        let acls = image.acls().iter().filter(|acl| filter.matches(acl));
-        acls.cloned().collect()
-    });
-    let matched: Vec<Vec<Acl>> = matched.collect();
+    let matched = matches_of_each(filters, image.acls().iter());
     let gone: BTreeSet<&Acl> = matched.iter().flatten().collect();
     let mut records = mirrors::stop_mirroring_acls(image, &gone);
-    records.extend(gone.into_iter().map(|acl| acl_record(acl, false)));
+    // A resource's ACLs are a sorted list, and it is cheapest to shorten that from its end.
+    records.extend(gone.into_iter().rev().map(|acl| acl_record(acl, false)));
     Decision::last_step(records, matched)
 }
 

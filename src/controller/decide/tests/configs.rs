@@ -327,6 +327,53 @@ fn non_incremental_alter_configs_replaces_all_overrides() {
 }
 
 #[test]
+fn replacing_all_configs_keeps_the_keys_that_kafka_does_not_know() {
+    let topic = NamedResource::Topic("t".to_owned());
+    let cluster = NamedResource::Broker(String::new());
+    let broker = NamedResource::Broker("1".to_owned());
+    let group = NamedResource::Group("g".to_owned());
+    for (resource, key, value, other) in [
+        (&topic, "flush.on.ack", "true", "false"),
+        (&topic, "delete.protection", "true", "false"),
+        (
+            &topic,
+            "errors.deadletterqueue.group.enable",
+            "true",
+            "false",
+        ),
+        (&cluster, "flush.on.ack", "true", "false"),
+        (&broker, "request.slow.ms", "5", "6"),
+        (&group, "share.retry.delay.ms", "5", "6"),
+    ] {
+        let mut world = one_broker_with_topic();
+        let explicit = vec![(key.to_owned(), Some(other.to_owned()))];
+        let deletion = vec![(key.to_owned(), ConfigOp::Delete)];
+        for (change, expected) in [
+            (
+                ConfigChange::Incremental(vec![op_setting_config(key, value)]),
+                Some(value),
+            ),
+            (ConfigChange::Replace(Vec::new()), Some(value)),
+            (ConfigChange::Replace(explicit), Some(other)),
+            (ConfigChange::Incremental(deletion), None),
+        ] {
+            assert_eq!(
+                alter_configs(&mut world, vec![(resource.clone(), change)]),
+                [Ok(())]
+            );
+            let overrides = match resource {
+                NamedResource::Topic(name) => world.image.topic_overrides(world.topic(name).id()),
+                NamedResource::Group(name) => world.image.group_overrides(name),
+                _ if *resource == cluster => world.image.cluster_overrides(),
+                _ => world.image.broker_overrides(super::broker(1)),
+            };
+            let found = overrides.and_then(|it| it.get(key)).map(String::as_str);
+            assert_eq!(found, expected, "{resource:?} {key}");
+        }
+    }
+}
+
+#[test]
 fn validate_only_writes_nothing() {
     let mut world = one_broker_with_topic();
     let change = ConfigChange::Incremental(vec![op_setting_config("retention.ms", "5")]);
