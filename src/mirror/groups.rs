@@ -19,12 +19,13 @@ use ottla_client::mirror::SyncStatus;
 use ottla_client::{Client, ClientError};
 use ottla_metadata::MetadataImage;
 use ottla_platform::collect::CollectTree as _;
+use ottla_telemetry::listing::listed;
 
 use super::local::{Local, topics_of};
 use super::source::explained;
 use super::sync::Syncer;
 use listing::{Listing, SLICE};
-use position::{Group, Kind};
+use position::{Group, Kind, Protocol};
 
 pub(super) use following::{Memory, follow};
 pub(super) use position::Bounds;
@@ -166,6 +167,18 @@ impl Groups {
     /// be copied.
     pub(super) fn check(&self, bounds: &Bounds, status: &mut SyncStatus) {
         status.groups = self.0.values().filter(|it| it.is_about(bounds)).count();
+        let of_streams = self
+            .0
+            .iter()
+            .filter(|(_, it)| it.protocol == Protocol::Streams);
+        let of_streams = listed(of_streams.map(|(name, _)| name));
+        let note = format!(
+            "these groups use group.protocol=streams, which ottla does not have: {of_streams}. Their offsets are copied, but their \
+             applications start here only with group.protocol=classic, so set that when you move them"
+        );
+        if !of_streams.is_empty() && !status.notes.contains(&note) {
+            status.notes.push(note);
+        }
         let names = self
             .0
             .iter()
@@ -186,7 +199,7 @@ impl Groups {
     pub(super) fn with_settings(&self) -> impl Iterator<Item = &String> {
         self.0
             .iter()
-            .filter(|(_, it)| !it.is_classic)
+            .filter(|(_, it)| it.protocol != Protocol::Classic)
             .map(|(name, _)| name)
     }
 

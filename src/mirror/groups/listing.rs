@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use ottla_client::{Client, ClientError, Topics};
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 
-use super::position::{Group, Kind};
+use super::position::{Group, Kind, Protocol};
 use super::{Groups, LOCAL_FAILURE, requests};
 
 /// The most groups whose offsets are read at a time.
@@ -35,8 +35,11 @@ impl Listing {
                 };
                 let group = Group {
                     kind,
-                    is_classic: listed.group_type.is_empty()
-                        || listed.group_type.eq_ignore_ascii_case("classic"),
+                    protocol: match &*listed.group_type.to_ascii_lowercase() {
+                        "" | "classic" => Protocol::Classic,
+                        "streams" => Protocol::Streams,
+                        _ => Protocol::Other,
+                    },
                     has_members: !matches!(&*listed.group_state, "" | "Empty" | "Dead"),
                     has_had_members: kind == Kind::Consumer && !listed.protocol_type.is_empty(),
                     offsets: None,

@@ -210,7 +210,7 @@ mod tests {
         };
         let group = |topic: Option<&str>, has_members| Group {
             kind: Kind::Consumer,
-            is_classic: false,
+            protocol: crate::groups::Protocol::Other,
             has_members,
             has_had_members: false,
             offsets: topic.map(|topic| {

@@ -156,10 +156,19 @@ impl Position {
     }
 }
 
+/// How the members of a group share their work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Protocol {
+    Classic,
+    /// Only Apache Kafka has it.
+    Streams,
+    Other,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Group {
     pub(super) kind: Kind,
-    pub(super) is_classic: bool,
+    pub(super) protocol: Protocol,
     pub(super) has_members: bool,
     /// Always false for a queue, so a queue follows the source whenever it has no members.
     pub(super) has_had_members: bool,

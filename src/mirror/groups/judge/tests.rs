@@ -61,7 +61,7 @@ fn hidden(start: i64, lag: Option<u64>, end: Option<i64>) -> Position {
 fn group(kind: Kind, key: TopicPartition, found: Result<Option<Position>, ErrorCode>) -> Group {
     Group {
         kind,
-        is_classic: false,
+        protocol: crate::groups::Protocol::Other,
         has_members: false,
         has_had_members: false,
         offsets: Some(Positions::new(vec![(key, found)])),
