@@ -11,11 +11,12 @@ use ottla_security::access::{
     STATUS_RESOURCE,
 };
 use ottla_security::groups::Groups;
+use ottla_telemetry::facts::HIDDEN_TOPICS;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_cluster::DescribeClusterRequest;
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 
-use crate::{embedded, say};
+use crate::{embedded, facts, say};
 
 /// Tells a user who is no administrator that an empty list or a low count may be due to ACLs.
 /// Brokers leave out forbidden entries without an error. The console's pages say this themselves.
@@ -27,20 +28,31 @@ pub(super) async fn note_hidden(client: &mut Client, things: &str) {
 
 /// Returns the text of [`note_hidden`], if it applies to this user.
 pub(super) async fn hidden(client: &mut Client, things: &str) -> Option<String> {
+    (!embedded::is_inside_node() && is_no_administrator(client).await).then(|| {
+        format!("the result covers only the {things} that you have permission to describe")
+    })
+}
+
+async fn is_no_administrator(client: &mut Client) -> bool {
     let request = DescribeClusterRequest {
         include_cluster_authorized_operations: true,
         ..DescribeClusterRequest::default()
     };
-    if !embedded::is_inside_node()
-        && let Ok(answer) = client.call_any(&request).await
-        && let Ok(cluster) = answer.decode()
-        && cluster.cluster_authorized_operations & (1 << Operation::Alter.code()) == 0
-    {
-        return Some(format!(
-            "the result covers only the {things} that you have permission to describe"
-        ));
+    let answer = client.call_any(&request).await;
+    let operations = answer
+        .ok()
+        .and_then(|it| Some(it.decode().ok()?.cluster_authorized_operations));
+    operations.is_some_and(|it| it & (1 << Operation::Alter.code()) == 0)
+}
+
+/// Whether the cluster may have topics that it does not list for this user. Apache Kafka and older
+/// releases do not say, and an administrator is then taken to see all.
+pub(super) async fn hides_topics(client: &mut Client) -> bool {
+    let answer = client.call_any(&facts::request(HIDDEN_TOPICS)).await;
+    match answer.ok().and_then(|it| facts::read::<usize>(&it).ok()) {
+        Some(count) => count > 0,
+        None => is_no_administrator(client).await,
     }
-    None
 }
 
 /// Builds the error for a group in which no offsets were found. The coordinator omits the offsets

@@ -5,6 +5,7 @@ mod check;
 pub(crate) mod dormant;
 pub(crate) mod letters;
 mod list;
+pub(crate) mod loss;
 mod remove;
 mod rules;
 mod selection;

@@ -34,7 +34,7 @@ pub(super) enum Command {
     /// Keep a backup beyond backup.retention.ms
     Pin(stored::Pin),
     /// Let a pinned backup expire again
-    Unpin(stored::Pin),
+    Unpin(stored::Unpin),
     /// Bring one topic back from a backup, with its offsets and the positions of its groups
     Restore(restore::Options),
 }
@@ -72,7 +72,7 @@ pub(super) async fn run(command: Command) -> Result<()> {
         Command::List(options) => stored::list(options).await,
         Command::Verify(options) => stored::verify(options).await,
         Command::Pin(options) => stored::pin(options, true).await,
-        Command::Unpin(options) => stored::pin(options, false).await,
+        Command::Unpin(options) => stored::unpin(options).await,
         Command::Restore(options) => restore::run(options).await,
         Command::Now(options) => now(options).await,
         Command::Status(reporting) => status(reporting).await,

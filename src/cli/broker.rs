@@ -6,6 +6,7 @@ mod decommission;
 mod describe;
 mod drain;
 mod list;
+pub(crate) mod liveness;
 
 use anyhow::Result;
 

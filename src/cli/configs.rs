@@ -137,7 +137,7 @@ pub(super) async fn own_of_topics(
     Ok(own)
 }
 
-fn request_for<'a>(
+pub(super) fn request_for<'a>(
     kind: Kind,
     names: &'a [String],
     keys: &[&'a str],

@@ -32,6 +32,7 @@ use self::position::StartAt;
 use self::printer::{Printer, Style};
 use self::range::Range;
 use self::reader::Reader;
+pub(super) use self::records::keys_in;
 use super::output::OutputFormat;
 use super::topic::selection::{Internal, matching, partitions};
 use super::{Connect, say};

@@ -9,7 +9,7 @@ use anyhow::Result;
 use serde::Serialize;
 
 use crate::output::{OutputFormat, Report, print, printable};
-use crate::say;
+use crate::{embedded, say};
 
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct DryRun {
@@ -27,14 +27,14 @@ impl DryRun {
     /// Marks a dry run whose change has passed all checks.
     pub(crate) fn note_validated(self) {
         if self.is_on {
-            say("dry run: nothing was changed");
+            note("dry run: nothing was changed");
         }
     }
 
     /// Marks a dry run whose change the cluster has not validated.
     pub(crate) fn note_unvalidated(self) {
         if self.is_on {
-            say(
+            note(
                 "dry run: nothing was changed; the cluster can still refuse the change, for example if you lack a permission",
             );
         }
@@ -55,6 +55,13 @@ impl DryRun {
     fn print(self, would: &str, format: OutputFormat) -> Result<()> {
         let dry_run = self.is_on;
         print(&Planned { dry_run, would }, format)
+    }
+}
+
+/// Says that this was only a dry run. The console shows that by itself.
+pub(crate) fn note(text: &str) {
+    if !embedded::is_inside_node() {
+        say(text);
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use clap::FromArgMatches as _;
 use ottla_client::{Relay, if_denied};
 
+use super::consequences::Consequence;
 use super::{Cli, Denied, message};
 
 /// Messages beyond this number are dropped.
@@ -29,6 +30,7 @@ struct Surroundings {
     relay: Arc<dyn Relay>,
     input: Vec<u8>,
     outcome: RefCell<Outcome>,
+    consequences: Rc<RefCell<Vec<Consequence>>>,
 }
 
 tokio::task_local! {
@@ -47,6 +49,7 @@ pub async fn run_embedded(
         relay,
         input,
         outcome: RefCell::default(),
+        consequences: Rc::default(),
     });
     let error = match parse(arguments, &surroundings) {
         Ok(cli) => match SURROUNDINGS
@@ -116,6 +119,10 @@ pub(super) fn relay() -> Option<Arc<dyn Relay>> {
 /// All of the standard input.
 pub(super) fn input() -> Option<Vec<u8>> {
     SURROUNDINGS.try_with(|it| it.input.clone()).ok()
+}
+
+pub(super) fn consequences() -> Option<Rc<RefCell<Vec<Consequence>>>> {
+    SURROUNDINGS.try_with(|it| it.consequences.clone()).ok()
 }
 
 /// Captures a report instead of writing it to the standard output.

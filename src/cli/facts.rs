@@ -56,6 +56,18 @@ pub(crate) async fn of_each<T: DeserializeOwned + Send + 'static>(
     brokers: &[i32],
     name: &'static str,
 ) -> BTreeMap<i32, T> {
+    let answers = answers_of_each(client, brokers, name).await.into_iter();
+    answers
+        .filter_map(|(id, it)| Some((id, it?)))
+        .collect_tree()
+}
+
+/// Like [`of_each`], and also lists the brokers that answer without the resource.
+pub(crate) async fn answers_of_each<T: DeserializeOwned + Send + 'static>(
+    client: &Client,
+    brokers: &[i32],
+    name: &'static str,
+) -> BTreeMap<i32, Option<T>> {
     let mut calls = JoinSet::new();
     for &id in brokers {
         let Ok(link) = client.broker(id) else {
@@ -66,7 +78,7 @@ pub(crate) async fn of_each<T: DeserializeOwned + Send + 'static>(
                 .await
                 .ok()?
                 .ok()?;
-            Some((id, read(&answer).ok()?))
+            Some((id, read(&answer).ok()))
         });
     }
     calls.join_all().await.into_iter().flatten().collect_tree()

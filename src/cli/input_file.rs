@@ -1,17 +1,20 @@
 //! Reads the plans, offsets and reports that people save and edit, within a limit on their size.
 
+use std::collections::BTreeSet;
+use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
 use anyhow::{Result, ensure};
 use jsonc_parser::ParseOptions;
-use serde::de::{DeserializeOwned, Error as _};
-use serde::{Deserialize as _, Deserializer};
-use serde_json::Value;
+use serde::de::{self, DeserializeOwned, Visitor};
+use serde::{Deserialize, Deserializer};
 
-/// The limit for a whole file, and for one line of `ottla produce`.
-pub(crate) const MIB_MAX: u64 = 256;
+/// A plan for 200 000 partitions has about half of this.
+const MIB_MAX: u64 = 32;
+/// The most names of unknown keys that are remembered.
+const UNKNOWN_KEYS_MAX: usize = 100;
 
 /// Reads a file, or the standard input for `-`. A command of the console always gets the input from
 /// its page.
@@ -56,15 +59,16 @@ pub(crate) fn json<T: DeserializeOwned>(text: &str) -> Result<T> {
         .trim_end_matches('\x1a')
         .lines()
         .flat_map(|line| line.split('\r'));
-    let lines: Vec<_> = lines
-        .map(|line| if is_remark(line) { "" } else { line })
+    let kept: String = lines
+        .flat_map(|line| [if is_remark(line) { "" } else { line }, "\n"])
         .collect();
     // `[1 2]` may be a mistyped 12.
     let options = ParseOptions {
         allow_missing_commas: false,
         ..ParseOptions::default()
     };
-    let text = without_line_comments(&lines.join("\n"));
+    let text = without_line_comments(&kept);
+    drop(kept);
     ensure!(
         !text.trim().is_empty(),
         "it is empty or has only comments; check the command that wrote it"
@@ -102,26 +106,67 @@ fn without_line_comments(mut text: &str) -> String {
     kept
 }
 
+/// A value, and the names of the keys that its type does not know. Their contents take no memory.
+pub(crate) struct WithUnknownKeys<T>(pub(crate) T, pub(crate) BTreeSet<String>);
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for WithUnknownKeys<T> {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        let mut unknown = BTreeSet::new();
+        let value = serde_ignored::deserialize(input, |path| {
+            if let serde_ignored::Path::Map { key, .. } = path
+                && unknown.len() < UNKNOWN_KEYS_MAX
+            {
+                unknown.insert(key);
+            }
+        })?;
+        Ok(Self(value, unknown))
+    }
+}
+
 /// Reads a whole number that may be written as `1`, `"1"` or `1.0`.
 pub(crate) fn whole<'de, D: Deserializer<'de>, T: TryFrom<i64>>(input: D) -> Result<T, D::Error> {
-    number(&Value::deserialize(input)?).map_err(D::Error::custom)
+    let text = input.deserialize_any(AsText)?;
+    let digits = text.trim();
+    let number = digits.strip_suffix(".0").unwrap_or(digits).parse::<i64>();
+    let number = number.ok().and_then(|it| it.try_into().ok());
+    number.ok_or_else(|| {
+        de::Error::custom(format!("{text:.40} is not a whole number, or is too large"))
+    })
 }
 
 /// Reads a list of such numbers.
 pub(crate) fn wholes<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<i32>, D::Error> {
-    let values = Vec::<Value>::deserialize(input)?;
-    values
-        .iter()
-        .map(|value| number(value).map_err(D::Error::custom))
-        .collect()
+    #[derive(Deserialize)]
+    #[serde(transparent)]
+    struct Whole(#[serde(deserialize_with = "whole")] i32);
+
+    let numbers = Vec::<Whole>::deserialize(input)?;
+    Ok(numbers.into_iter().map(|it| it.0).collect())
 }
 
-fn number<T: TryFrom<i64>>(value: &Value) -> Result<T, String> {
-    let text = value
-        .as_str()
-        .map_or_else(|| value.to_string(), |text| text.trim().to_owned());
-    let number = text.strip_suffix(".0").unwrap_or(&text).parse::<i64>().ok();
-    number
-        .and_then(|it| it.try_into().ok())
-        .ok_or_else(|| format!("{value} is not a whole number, or is too large"))
+/// Takes a number or a string as text, and refuses a list or an object without reading it.
+struct AsText;
+
+impl Visitor<'_> for AsText {
+    type Value = String;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("a whole number")
+    }
+
+    fn visit_i64<E>(self, number: i64) -> Result<String, E> {
+        Ok(number.to_string())
+    }
+
+    fn visit_u64<E>(self, number: u64) -> Result<String, E> {
+        Ok(number.to_string())
+    }
+
+    fn visit_f64<E>(self, number: f64) -> Result<String, E> {
+        Ok(format!("{number:?}"))
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<String, E> {
+        Ok(text.to_owned())
+    }
 }

@@ -19,6 +19,7 @@ mod cluster;
 mod completions;
 mod configs;
 mod confirm;
+mod consequences;
 mod consume;
 mod container;
 mod coordinators;
@@ -28,6 +29,7 @@ mod declared;
 mod dev;
 mod doctor;
 mod dry_run;
+mod effects;
 mod embedded;
 mod facts;
 mod group;
@@ -369,9 +371,10 @@ pub fn run(arguments: Vec<OsString>, server: &Server<'_>) -> ExitCode {
     };
     let notes = value::notes_on_sizes(&root, &target.matches);
     drop(root);
+    let overwrites = effects::overwrites(&target.matches);
     let cli = Cli::from_arg_matches_mut(&mut target.matches)
         .unwrap_or_else(|error| error.format(&mut definition()).exit());
-    let early = target.notice.take_if(|_| target.is_destructive);
+    let early = target.notice.take_if(|_| overwrites);
     for message in target.warning.iter().chain(&early).chain(&notes) {
         say(message);
     }

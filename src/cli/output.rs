@@ -11,6 +11,8 @@ use std::io::{self, BufWriter, StdoutLock, Write};
 
 use serde::Serialize;
 
+use crate::consequences::{self, Consequence};
+
 pub(crate) use ottla_client::printable;
 pub(crate) use ottla_client::text::counted;
 
@@ -45,20 +47,42 @@ pub(crate) trait Report: Serialize {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()>;
 }
 
+/// The JSON of a command that destroys something.
+#[derive(Serialize)]
+struct WithConsequences {
+    #[serde(flatten)]
+    report: serde_json::Value,
+    consequences: Vec<Consequence>,
+}
+
 /// Prints one report on the standard output.
 pub(crate) fn print(report: &impl Report, format: OutputFormat) -> anyhow::Result<()> {
-    if let Some(printed) = super::embedded::print(report) {
+    let consequences = consequences::take_recorded();
+    if format == OutputFormat::Table {
+        return write_out(|out| report.write_table(out));
+    }
+    if consequences.is_empty() {
+        return print_json(report);
+    }
+    print_json(&WithConsequences {
+        report: serde_json::to_value(report)?,
+        consequences,
+    })
+}
+
+fn print_json(document: &impl Serialize) -> anyhow::Result<()> {
+    if let Some(printed) = super::embedded::print(document) {
         return Ok(printed?);
     }
+    write_out(|out| {
+        serde_json::to_writer_pretty(&mut *out, document)?;
+        out.write_all(b"\n")
+    })
+}
+
+fn write_out(write: impl FnOnce(&mut Stdout) -> io::Result<()>) -> anyhow::Result<()> {
     let mut out = Stdout::lock();
-    match format {
-        OutputFormat::Table => report.write_table(&mut out),
-        OutputFormat::Json => serde_json::to_writer_pretty(&mut out, report)
-            .map_err(io::Error::from)
-            .and_then(|()| out.write_all(b"\n")),
-    }
-    .and_then(|()| out.flush())
-    .map_err(classify)
+    write(&mut out).and_then(|()| out.flush()).map_err(classify)
 }
 
 /// Distinguishes a closed pipe from other errors on the standard output.

@@ -14,6 +14,8 @@ use crate::value::rfc3339;
 const TOO_OLD: &str =
     "the broker does not list its problems; it is Apache Kafka or an older release of ottla";
 
+const COUNTS_AS_LIVE: &str = "is live but ";
+
 /// What the nodes have reported.
 #[derive(Debug, Default)]
 pub(crate) struct Reported {
@@ -103,6 +105,17 @@ impl Reported {
         });
     }
 
+    /// Without a controller, a broker that does not answer has probably stopped.
+    pub(crate) fn note_lack_of_controller(&mut self) {
+        let problems = self.listing.problems.iter_mut();
+        for problem in problems.filter(|it| it.known_code() == Some(Code::BrokerUnreachable)) {
+            problem.message = problem.message.replace(COUNTS_AS_LIVE, "");
+            if problem.cure == Code::BrokerUnreachable.cure() {
+                Code::BrokerDown.cure().clone_into(&mut problem.cure);
+            }
+        }
+    }
+
     fn with_code(&self, code: Code) -> impl Iterator<Item = &Problem> {
         let problems = self.listing.problems.iter();
         problems.filter(move |it| it.known_code() == Some(code))
@@ -186,7 +199,7 @@ fn unreachable(broker: i32, error: &ClientError) -> Problem {
         }
         error => error.to_string(),
     };
-    let message = format!("broker {broker} is live but does not answer ({reason})");
+    let message = format!("broker {broker} {COUNTS_AS_LIVE}does not answer ({reason})");
     let problem = Problem::new(Code::BrokerUnreachable, message).affecting("broker", [broker]);
     match error {
         ClientError::Tls { reason, .. } => problem.with_cure(tls_cure(reason)),

@@ -12,6 +12,7 @@ mod partitioner;
 mod progress;
 mod queue;
 mod report;
+pub(super) mod sampling;
 mod schemas;
 mod sender;
 mod start;
@@ -31,8 +32,8 @@ use self::input::{Ends, Parsing};
 use self::json::Header;
 use self::lines::{Lines, Placement};
 pub use self::object::Raw;
-pub(super) use self::partitioner::Partitioner;
 pub use self::partitioner::partition_of_key;
+pub(super) use self::partitioner::{Partitioner, crc32_partition};
 use self::progress::Progress;
 pub(super) use self::queue::Shape;
 pub(super) use self::schemas::Encoder;
@@ -84,7 +85,8 @@ pub(super) struct Options {
     /// Send all records to this partition
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// How to choose the partition of each record [default: murmur2]
+    /// How to choose the partition of each record [default: murmur2, or crc32 if that is how
+    /// the keys of a compacted topic were placed]
     #[arg(long, value_name = "NAME")]
     partitioner: Option<Partitioner>,
     /// Read JSON records, and send each to the partition that its field `partition` names
@@ -174,10 +176,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let parsing = options.parsing()?;
     let client = options.reporting.connect.client()?;
     let schemas = Box::pin(options.schemas.load(&options.reporting.connect, &parsing)).await?;
+    let partitioner = match options.partitioner {
+        None if options.hashes_keys() => Box::pin(sampling::choose(&client, &options.topic)).await,
+        given => given.unwrap_or_default(),
+    };
     if options.dry_run.is_on {
         return Box::pin(dry_run::run(&options, client, parsing, schemas)).await;
     }
-    let mut sender = Sender::start(client, options.sending()).await?;
+    let mut sender = Sender::start(client, options.sending(partitioner)).await?;
     let mut lines = options
         .lines(parsing, sender.partition_count()?, schemas)
         .await;
@@ -282,6 +288,16 @@ impl Options {
         }
     }
 
+    /// Whether the records can have keys that decide their partitions.
+    fn hashes_keys(&self) -> bool {
+        let is_text = self.input.map_or_else(
+            || self.reporting.format() == OutputFormat::Table,
+            |it| it == Format::Text,
+        );
+        let has_keys = !is_text || self.key.is_some() || self.key_separator.is_some();
+        has_keys && self.partition.is_none() && !self.keep_partitions
+    }
+
     fn placement(&self) -> Placement {
         if self.keep_partitions {
             Placement::Kept
@@ -303,7 +319,7 @@ impl Options {
         headers.collect()
     }
 
-    fn sending(&self) -> Sending {
+    fn sending(&self, partitioner: Partitioner) -> Sending {
         Sending {
             topic: self.topic.clone(),
             is_quiet: self.quiet,
@@ -312,7 +328,7 @@ impl Options {
             // a fully acknowledged batch.
             is_idempotent: self.acks == Acks::All && !self.no_idempotence,
             partition: self.partition,
-            partitioner: self.partitioner.unwrap_or_default(),
+            partitioner,
             shape: Shape {
                 size: self.batch_size,
                 linger: self.linger,

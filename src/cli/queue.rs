@@ -7,6 +7,7 @@ mod create;
 mod delete;
 mod describe;
 mod list;
+pub(crate) mod retries;
 mod summary;
 
 use anyhow::Result;

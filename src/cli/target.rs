@@ -24,13 +24,6 @@ use crate::line::{Line, has_argument};
 use crate::output::joined;
 use crate::profile::{FLAGS, LOGIN, Profile, Store};
 
-/// Verbs that overwrite or remove something without asking. Commands that have `--yes` or
-/// `--execute` need no entry.
-const CHANGES: &[&str] = &[
-    "add", "alter", "apply", "auto", "cancel", "config", "drain", "import", "passwd", "pause",
-    "redrive", "register", "remove", "set", "throttle", "transfer", "unset", "upgrade",
-];
-
 pub(crate) struct Target {
     /// The command line with the added flags.
     pub(crate) matches: ArgMatches,
@@ -38,7 +31,6 @@ pub(crate) struct Target {
     pub(crate) warning: Option<String>,
     /// Says which profile is in use, or why the current one is not.
     pub(crate) notice: Option<String>,
-    pub(crate) is_destructive: bool,
 }
 
 /// The flags and variables of one command.
@@ -111,12 +103,6 @@ impl Given<'_> {
                 _ => false,
             }
     }
-
-    fn is_destructive(&self) -> bool {
-        has_argument(self.command, "yes")
-            || has_argument(self.command, "execute")
-            || CHANGES.contains(&self.command.get_name())
-    }
 }
 
 /// Completes the `matches` of `line`.
@@ -127,7 +113,6 @@ pub(crate) fn choose(root: &Command, line: &Line, matches: ArgMatches) -> Result
             matches,
             warning: None,
             notice: None,
-            is_destructive: false,
         });
     };
     let given = Given {
@@ -172,7 +157,6 @@ pub(crate) fn choose(root: &Command, line: &Line, matches: ArgMatches) -> Result
             flags.push(OsString::from(format!("--bootstrap={}", joined(&brokers))));
         }
     }
-    let is_destructive = given.is_destructive();
     let matches = if flags.is_empty() && given.uses_variables() {
         matches
     } else {
@@ -186,7 +170,6 @@ pub(crate) fn choose(root: &Command, line: &Line, matches: ArgMatches) -> Result
         matches,
         warning,
         notice,
-        is_destructive,
     })
 }
 

@@ -7,6 +7,8 @@ mod delete;
 mod deleted;
 mod describe;
 mod eligible;
+pub(super) mod expiry;
+pub(super) mod extent;
 mod grow;
 mod list;
 mod offsets;
@@ -24,12 +26,12 @@ use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 pub(super) use self::create::create_one;
-pub(super) use self::delete::{delete_request, protected};
+pub(super) use self::delete::{delete_request, is_internal, protected};
 pub(crate) use self::deleted::{how_to_restore, restorable};
 pub(super) use self::describe::topic_id;
 pub(super) use self::eligible::{Eligible, eligible_leaders};
 pub(super) use self::grow::add_partitions;
-pub(super) use self::settings::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
+pub(super) use self::settings::{MIN_INSYNC_REPLICAS, described, min_insync_replicas, settings};
 use super::output::{OutputFormat, Report, Table, print};
 use ottla_client::if_denied;
 

@@ -14,6 +14,7 @@ use anyhow::{Context as _, Result};
 use ottla_client::{Client, told};
 use ottla_metadata::credential::ScramHash;
 use ottla_platform::collect::CollectTree as _;
+use ottla_security::principal;
 use ottla_wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion,
 };
@@ -21,6 +22,7 @@ use ottla_wire::messages::describe_user_scram_credentials::DescribeUserScramCred
 use serde::Serialize;
 
 pub(crate) use self::password::upsertion;
+use super::access;
 use super::output::{Report, Table};
 
 #[derive(Debug, clap::Subcommand)]
@@ -34,7 +36,7 @@ pub(super) enum Command {
     #[command(visible_alias = "rm")]
     Delete(delete::Options),
     /// Change a user's password
-    Passwd(password::NewPassword),
+    Passwd(password::ChangeOptions),
     /// Let one principal, the login of a standby, copy all users with their credentials
     AllowExport(export::AllowOptions),
     /// Let nobody copy the users
@@ -88,6 +90,16 @@ pub(crate) async fn forget(client: &mut Client, name: &str, hash: ScramHash) -> 
         upsertions: Vec::new(),
     };
     alter(client, &request).await
+}
+
+/// The user who runs the command. In the console, only the node knows that.
+async fn own_name(client: &mut Client) -> Option<String> {
+    if let Some(name) = client.user() {
+        return Some(name.to_owned());
+    }
+    let answer = client.call_any(&access::request()).await.ok()?;
+    let (principal, _) = access::caller(&answer).ok()??;
+    principal::user_name(&principal).map(str::to_owned)
 }
 
 fn no_such_user(name: &str) -> anyhow::Error {

@@ -126,6 +126,18 @@ impl Client {
         Self::new(vec![address], self.timeout, Arc::clone(&self.security))
     }
 
+    /// A client like this one that shares no connection with it. Answers come in order, so a request
+    /// that is given up would hold up the later ones.
+    #[must_use]
+    pub fn with_own_connections(&self) -> Self {
+        let addresses = self.bootstrap.iter().map(|link| link.address().clone());
+        Self::new(
+            addresses.collect(),
+            self.timeout,
+            Arc::clone(&self.security),
+        )
+    }
+
     /// A link to a broker that shares its connection with no other.
     pub fn own_link(&self, address: HostPort) -> Link {
         Link::new(address, self.timeout, Arc::clone(&self.security)).advertised()

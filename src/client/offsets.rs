@@ -35,6 +35,8 @@ impl Isolation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum At {
     Earliest,
+    /// The first record that the leader has on its own disk.
+    EarliestLocal,
     Latest,
     /// The record with the largest timestamp.
     MaxTimestamp,
@@ -48,6 +50,7 @@ impl At {
             Self::Latest => -1,
             Self::Earliest => -2,
             Self::MaxTimestamp => -3,
+            Self::EarliestLocal => -4,
             Self::TimestampMs(ms) => ms,
         }
     }

@@ -26,6 +26,8 @@ pub const RELEASE: &str = "release";
 pub const STORAGE: &str = "storage";
 /// Asks for a list with the [`Position`] of each node in the cluster.
 pub const POSITIONS: &str = "positions";
+/// Asks for the number of topics that the user may not describe.
+pub const HIDDEN_TOPICS: &str = "hidden-topics";
 
 /// Each connection needs a descriptor, and segment files may take up to three quarters of them.
 const OPEN_FILES_MIN: u64 = 4096;

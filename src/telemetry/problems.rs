@@ -145,6 +145,9 @@ impl Problem {
 pub struct NotChecked {
     pub node: Option<i32>,
     pub reason: String,
+    /// Whether an error is among what the list lacks, so that no verdict can be "healthy".
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hides_errors: bool,
 }
 
 /// The problems of a node or a cluster at one moment.
@@ -158,8 +161,16 @@ pub struct Listing {
 impl Listing {
     /// Notes that something could not be checked.
     pub fn skip(&mut self, node: Option<i32>, reason: impl AsRef<str>) {
-        let reason = clipped(reason.as_ref(), TEXT_CHARS_MAX);
-        self.not_checked.push(NotChecked { node, reason });
+        self.leave_out(node, reason.as_ref(), false);
+    }
+
+    /// Notes that some problems are not listed.
+    pub fn leave_out(&mut self, node: Option<i32>, reason: &str, hides_errors: bool) {
+        self.not_checked.push(NotChecked {
+            node,
+            reason: clipped(reason, TEXT_CHARS_MAX),
+            hides_errors,
+        });
     }
 
     /// Adds one entry of a node's response. An entry that this release cannot read counts as not

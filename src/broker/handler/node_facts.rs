@@ -12,8 +12,8 @@ use std::time::Duration;
 use ottla_config::describe::ConfigEntry;
 use ottla_telemetry::clock;
 use ottla_telemetry::facts::{
-    Disk, Exposure, IDENTITY, Identity, IdleSetting, MACHINE, Machine, POSITIONS, RELEASE, STORAGE,
-    Unresolved, open_descriptors,
+    Disk, Exposure, HIDDEN_TOPICS, IDENTITY, Identity, IdleSetting, MACHINE, Machine, POSITIONS,
+    RELEASE, STORAGE, Unresolved, open_descriptors,
 };
 use ottla_telemetry::history::RESOURCE_PREFIX;
 use ottla_telemetry::problems::{OF_CONTROLLERS, OF_NODE};
@@ -59,6 +59,14 @@ pub(super) async fn facts_as_config_entries(
             name,
             &placement::positions(&cx.broker),
         )]);
+    }
+    if name == HIDDEN_TOPICS {
+        may_describe()?;
+        let image = cx.broker.metadata.image();
+        let topics = image.topics().iter_by_name();
+        let hidden =
+            topics.filter(|it| !permits(cx, Operation::Describe, Resource::Topic(it.name())));
+        return Ok(vec![json_config_entry(name, &hidden.count())]);
     }
     if name == STORAGE {
         may_describe()?;

@@ -7,8 +7,9 @@ use ottla_wire::messages::create_acls::{AclCreation, CreateAclsRequest};
 
 use super::letters::{self, Change};
 use super::selection::Selection;
-use super::{Acls, dormant};
+use super::{Acls, dormant, loss};
 use crate::Reporting;
+use crate::confirm::Consent;
 use crate::dry_run::DryRun;
 use crate::output::print;
 
@@ -20,17 +21,20 @@ pub(crate) struct Options {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
     let acls = options.selection.spelled_out()?;
+    let mut client = options.reporting.connect.client()?;
+    dormant::warn_of(&mut client, &acls).await;
+    letters::warn_of(&mut client, Change::Add, &acls).await;
+    let consequences = loss::consequences(&client, &acls, &[]).await;
+    options.consent.obtain(consequences, options.dry_run)?;
     if !options.dry_run {
-        create(&mut options.reporting.connect.client()?, &acls).await?;
-    }
-    dormant::warn_of(&acls, || options.reporting.connect.client()).await;
-    if let Ok(mut client) = options.reporting.connect.client() {
-        letters::warn_of(&mut client, Change::Add, &acls).await;
+        create(&mut client, &acls).await?;
     }
     let is_on = options.dry_run;
     DryRun { is_on }.note_unvalidated();

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::Result;
 use ottla_client::{Client, ClientError};
 use ottla_config::acl_groups::{CLAIM, ISSUERS, names_subgroups};
 use ottla_metadata::acl::{Acl, Permission, WILDCARD};
@@ -13,6 +12,7 @@ use ottla_security::principal::{GROUP, group_name, is_node, user_name};
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 
+use crate::consequences::{Consequence, Loss};
 use crate::{access, say};
 
 /// Whether the cluster gives users groups.
@@ -114,6 +114,12 @@ pub(crate) fn near_misses(new: &[Acl], others: &[&Acl]) -> BTreeSet<String> {
                 "{principal} is a user: write {GROUP}{name} for a group"
             ));
         }
+        let names = [group_name(principal).unwrap_or(principal), &acl.name];
+        if let Some(name) = names.iter().find(|it| it.trim() != **it) {
+            return Some(format!(
+                "the spaces of {name:?} are part of the name, so the ACL may match nothing"
+            ));
+        }
         if acl.permission == Permission::Allow {
             return None;
         }
@@ -141,7 +147,7 @@ pub(crate) fn near_misses(new: &[Acl], others: &[&Acl]) -> BTreeSet<String> {
 }
 
 /// Asks the cluster only if some principal is not a user.
-pub(super) async fn warn_of(acls: &[Acl], client: impl FnOnce() -> Result<Client>) {
+pub(super) async fn warn_of(client: &mut Client, acls: &[Acl]) {
     for warning in near_misses(acls, &[]) {
         say(&format!("warning: {warning}"));
     }
@@ -149,10 +155,7 @@ pub(super) async fn warn_of(acls: &[Acl], client: impl FnOnce() -> Result<Client
     if principals.clone().all(is_user) {
         return;
     }
-    let support = match client() {
-        Ok(mut client) => GroupSupport::query(&mut client).await,
-        Err(_) => GroupSupport::Unknown,
-    };
+    let support = GroupSupport::query(client).await;
     for warning in warnings(principals, support) {
         say(&format!("warning: {warning}"));
     }
@@ -184,27 +187,32 @@ pub(crate) async fn note_affected(client: &mut Client) {
     }
 }
 
-/// Lists the ACLs that the feature level with subgroups wakes.
-pub(crate) async fn note_subgroups(client: &mut Client) {
-    let acls = match super::all(client).await {
+/// Lists the ACLs that the feature level with subgroups wakes, and returns the consequence of the
+/// Denies among them.
+pub(crate) async fn review_subgroups(client: &mut Client) -> Option<Consequence> {
+    let mut woken = match super::all(client).await {
         Ok(acls) => acls,
         // Without an authorizer, no ACL has an effect.
-        Err(error) if is_disabled(&error) => return,
+        Err(error) if is_disabled(&error) => return None,
         Err(error) => {
             let reason = crate::message(&error);
-            return say(&format!(
-                "warning: this level wakes any ACLs for subgroups, such as Group:/a/*: {reason}"
-            ));
+            let message =
+                format!("this level wakes any ACLs for subgroups, such as Group:/a/*: {reason}");
+            return Some(Loss::Access.of(None, message));
         }
     };
-    let woken = acls.iter().filter(|it| names_subgroups(&it.principal));
-    let lines: Vec<_> = woken.map(Acl::to_string).collect();
+    woken.retain(|it| names_subgroups(&it.principal));
+    let lines: Vec<_> = woken.iter().map(Acl::to_string).collect();
     if !lines.is_empty() {
         say(&format!(
             "note: from this level on, these ACLs match the members of subgroups:\n  {}",
             lines.join("\n  ")
         ));
     }
+    woken.retain(|it| it.permission == Permission::Deny);
+    let denied: BTreeSet<_> = woken.iter().map(|it| &it.principal).collect();
+    let message = format!("this ends some access of {}", listed(&denied));
+    (!denied.is_empty()).then(|| Loss::Access.of_exactly(denied.len(), message))
 }
 
 fn is_disabled(error: &anyhow::Error) -> bool {

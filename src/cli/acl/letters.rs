@@ -114,14 +114,15 @@ pub(super) enum Change {
     Remove,
 }
 
-/// The change may have been made already, or be a dry run.
 pub(super) async fn warn_of(client: &mut Client, change: Change, acls: &[Acl]) {
     let Some(mut with) = Letters::read(client).await else {
         return;
     };
     let mut without = with.clone();
     with.acls.extend(acls.iter().cloned());
-    without.acls.retain(|it| !acls.contains(it));
+    for acl in acls {
+        without.acls.remove(acl);
+    }
     let warnings = match change {
         Change::Add => with.warnings_since(&without),
         Change::Remove => without.warnings_since(&with),

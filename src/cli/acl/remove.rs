@@ -7,13 +7,13 @@ use ottla_metadata::acl::{Acl, PatternType, ResourceType};
 use ottla_platform::shell::shell_word;
 use ottla_wire::messages::delete_acls::{DeleteAclsFilter, DeleteAclsRequest};
 
-use super::Acls;
 use super::letters::{self, Change};
 use super::list::Filter;
 use super::selection::Reach;
+use super::{Acls, loss};
 use crate::dry_run::DryRun;
 use crate::output::{Report as _, print};
-use crate::{Reporting, confirm};
+use crate::{Reporting, confirm, consequences};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -42,6 +42,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         bail!("no ACL matches; `ottla acl list` shows them, and a prefix needs --prefixed");
     }
     letters::warn_of(&mut client, Change::Remove, &acls).await;
+    consequences::announce(loss::consequences(&client, &[], &acls).await);
     if !acls.is_empty() && !options.dry_run {
         if !options.yes {
             Acls::of(&acls).write_table(&mut std::io::stderr().lock())?;

@@ -8,6 +8,8 @@ use ottla_client::remote::{Action, StoredBackup, VerifyReport};
 use serde::Serialize;
 
 use super::contents::Contents;
+use crate::confirm::Consent;
+use crate::consequences::{Loss, survey};
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, optional, print, printable};
 use crate::remote::{Done, calls, problems};
@@ -46,6 +48,14 @@ pub(crate) struct Pin {
     dry_run: DryRun,
     #[command(flatten)]
     reporting: Reporting,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Unpin {
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    pin: Pin,
 }
 
 #[derive(Serialize)]
@@ -116,6 +126,31 @@ pub(super) async fn verify(options: Verify) -> Result<()> {
         .context("the broker did not report the verification")?;
     print(&report, options.reporting.format())?;
     problems::fail_on(&report.problems)
+}
+
+pub(super) async fn unpin(Unpin { consent, pin }: Unpin) -> Result<()> {
+    let id = pin.id;
+    let client = pin.reporting.connect.client()?;
+    let status = survey(&client, async |client| calls::status(client).await.ok()).await;
+    let loss = match status {
+        Some(status) => {
+            let is_pinned = status
+                .stored_backups
+                .iter()
+                .any(|it| it.moment_ms == id && it.pinned);
+            let has_expired = status.backup.retention_ms.is_some_and(|it| age_ms(id) > it);
+            let message = format!(
+                "backup {id} is older than backup.retention.ms, so the next sweep can delete it"
+            );
+            (is_pinned && has_expired).then(|| Loss::Copies.of_exactly(1, message))
+        }
+        None => Some(Loss::Copies.of(
+            None,
+            format!("whether backup {id} expires at once is unknown"),
+        )),
+    };
+    consent.obtain(Vec::from_iter(loss), pin.dry_run.is_on)?;
+    self::pin(pin, false).await
 }
 
 pub(super) async fn pin(

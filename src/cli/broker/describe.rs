@@ -8,9 +8,10 @@ use ottla_client::{Client, Metadata, Topics};
 use serde::Serialize;
 
 use super::assignments;
+use super::liveness::Liveness;
 use crate::output::{Report, Table, optional, print, printable};
 use crate::value::cell_bytes;
-use crate::{Reporting, facts, log_dirs};
+use crate::{Reporting, log_dirs};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -27,7 +28,7 @@ struct Described {
     host: String,
     port: i32,
     rack: Option<String>,
-    /// `live` or `fenced`
+    /// `live`, `fenced` or `unreachable`
     state: &'static str,
     /// The broker's assignments: `all`, `replicas`, `none`, or `unknown` if the user may not read
     /// its settings.
@@ -84,18 +85,23 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     let metadata = client.metadata(Topics::All).await?;
     let mut assignments = assignments::of_all(&mut client, &cluster).await?;
-    let (directories, topics) = directories(&client, id).await.unzip();
+    let ids = [id];
+    let (found, mut liveness) = tokio::join!(
+        directories(&client, id),
+        Liveness::query(&client, &cluster, &ids)
+    );
+    let (directories, topics) = found.unzip();
     let assigned = assigned_to(&metadata, id);
     let described = Described {
         id,
         host: broker.host.clone(),
         port: broker.port,
         rack: broker.rack.clone(),
-        state: broker.state(),
+        state: liveness.state(id, broker.state()),
         assignments: assignments.remove(&id).unwrap_or_else(|| "all".to_owned()),
         leaders: assigned.iter().map(|it| it.leaders).sum(),
         replicas: assigned.iter().map(|it| it.replicas).sum(),
-        release: facts::releases(&client, &[id]).await.remove(&id),
+        release: liveness.releases.remove(&id),
         directories,
         topics: topics.unwrap_or_default(),
         assigned,

@@ -8,8 +8,9 @@ use ottla_client::{Cluster, Metadata, Partition, Topics};
 use serde::Serialize;
 
 use super::assignments;
+use super::liveness::Liveness;
+use crate::Reporting;
 use crate::output::{Report, Table, optional, print};
-use crate::{Reporting, facts};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -28,7 +29,7 @@ struct Listed {
     rack: Option<String>,
     host: String,
     port: i32,
-    /// `live` or `fenced`
+    /// `live`, `fenced` or `unreachable`
     state: &'static str,
     /// The broker's assignments: `all`, `replicas`, `none`, or `unknown` if the user may not read
     /// its settings.
@@ -45,9 +46,9 @@ pub(super) async fn run(Options { reporting }: Options) -> Result<()> {
     let cluster = client.cluster().await?;
     let metadata = client.metadata(Topics::All).await?;
     let assignments = assignments::of_all(&mut client, &cluster).await?;
-    let live: Vec<_> = metadata.brokers.keys().copied().collect();
-    let releases = facts::releases(&client, &live).await;
-    let list = List::of(&cluster, &metadata, &assignments, &releases);
+    let ids: Vec<_> = cluster.brokers.iter().map(|it| it.id).collect();
+    let liveness = Liveness::query(&client, &cluster, &ids).await;
+    let list = List::of(&cluster, &metadata, &assignments, &liveness);
     crate::access::note_hidden(&mut client, "topics").await;
     print(&list, reporting.format())
 }
@@ -57,7 +58,7 @@ impl List {
         cluster: &Cluster,
         metadata: &Metadata,
         assignments: &BTreeMap<i32, String>,
-        releases: &BTreeMap<i32, String>,
+        liveness: &Liveness,
     ) -> Self {
         let count = |is_counted: &dyn Fn(&Partition) -> bool| {
             let partitions = metadata.partitions();
@@ -68,15 +69,15 @@ impl List {
             rack: broker.rack.clone(),
             host: broker.host.clone(),
             port: broker.port,
-            state: broker.state(),
+            state: liveness.state(broker.id, broker.state()),
             assignments: match assignments.get(&broker.id) {
                 Some(limited) => limited.clone(),
                 None => "all".to_owned(),
             },
-            controller: cluster.controller == Some(broker.id),
+            controller: liveness.controller == Some(broker.id),
             leaders: count(&|one| one.leader == Some(broker.id)),
             replicas: count(&|one| one.replicas.contains(&broker.id)),
-            release: releases.get(&broker.id).cloned(),
+            release: liveness.releases.get(&broker.id).cloned(),
         });
         Self {
             brokers: brokers.collect(),

@@ -9,6 +9,7 @@ use ottla_metadata::feature::Feature;
 use serde::Serialize;
 
 use super::upgrade::{Change, levels, set_level};
+use crate::consequences::{self, Loss};
 use crate::dry_run::DryRun;
 use crate::output::{Report, print};
 use crate::{Reporting, confirm, say};
@@ -69,9 +70,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
         if !options.accepts_losses {
             bail!("{loss} The flag for an unsafe downgrade is --unsafe.");
         }
-        say(&format!(
-            "warning: the downgrade is unsafe for at least this reason: {loss}"
-        ));
+        let message = format!("the downgrade is unsafe for at least this reason: {loss}");
+        consequences::announce([Loss::Metadata.of(None, message)]);
         change = Change::UnsafeDowngrade;
         if !options.yes && !downgrade.dry_run {
             let features = downgrade.disabled.join("; ");

@@ -10,7 +10,8 @@ use ottla_metadata::acl::Operation;
 use ottla_security::access::{AccessStatus, Denial};
 use serde::Serialize;
 
-use crate::output::{Table, joined, printable};
+use crate::consequences::{Consequence, Loss};
+use crate::output::{Table, counted, joined, printable};
 use crate::{access, message};
 
 #[derive(Debug, Default, Serialize)]
@@ -31,6 +32,14 @@ struct Unasked {
 }
 
 impl Enforcement {
+    pub(super) fn consequence(&self) -> Consequence {
+        let message = format!(
+            "the ACLs are enforced from then on, which would have denied {} of recent requests; --dry-run lists them",
+            counted(self.denials.len(), "kind")
+        );
+        Loss::Access.of(None, message)
+    }
+
     /// Asks every live node; `None` if all say that they have no authorizer.
     pub(super) async fn query(client: &mut Client) -> Result<Option<Self>> {
         let no_topics = Topics::NONE;

@@ -191,6 +191,8 @@ impl Report for Health {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
         if self.healthy {
             writeln!(out, "healthy")
+        } else if self.verdict.is_unknown() {
+            writeln!(out, "unknown: {}", self.verdict.missing.join("; "))
         } else {
             writeln!(out, "unhealthy: {}", self.verdict.missing.join("; "))
         }

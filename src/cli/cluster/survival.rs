@@ -10,10 +10,10 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
-use crate::facts;
 use crate::output::Table;
 use crate::quorum::Quorum;
 use crate::reassign::broker_ids;
+use crate::{access, facts};
 
 /// The most partitions and topics that the JSON names for one loss.
 const NAMES_MAX: usize = 100;
@@ -22,6 +22,8 @@ const NAMES_MAX: usize = 100;
 pub(super) struct Survival {
     /// The number of partitions that were checked: those whose settings the user may read.
     checked_partitions: usize,
+    /// Whether those are all partitions. If not, a loss may stop more than it seems to.
+    complete: bool,
     losses: Vec<Loss>,
     /// The topics that each of the `losses` stops, at the same positions.
     stopped_topics: Vec<StoppedTopics>,
@@ -119,6 +121,7 @@ impl Survival {
             .unzip();
         Some(Self {
             checked_partitions: partitions.len(),
+            complete: minimums.values().all(Option::is_some) && !access::hides_topics(client).await,
             losses,
             stopped_topics,
             are_racks_known,
@@ -131,6 +134,15 @@ impl Survival {
         let fatal: Vec<_> = losses
             .filter(|(it, _)| it.stops_quorum || it.stopped_partitions > 0)
             .collect();
+        if !self.complete {
+            writeln!(
+                out,
+                "what a failure would stop is unknown for the topics whose partitions or settings you may not describe"
+            )?;
+            if fatal.is_empty() {
+                return Ok(());
+            }
+        }
         if fatal.is_empty() {
             let count = self.checked_partitions;
             let what = if self.are_racks_known {

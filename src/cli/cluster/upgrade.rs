@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 
 use super::enforcement::Enforcement;
 use crate::acl::dormant;
+use crate::confirm::Consent;
 use crate::output::{Report, print};
 use crate::{Reporting, say};
 
@@ -41,6 +42,8 @@ pub(crate) struct Options {
     /// Upgrade even if the authorizer would then deny replication
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -162,6 +165,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
         enforcement.write(&mut io::stderr().lock())?;
         bail!(REPLICATION_DENIED);
     }
+    let mut consequences =
+        Vec::from_iter(upgrade.enforcement.as_ref().map(Enforcement::consequence));
+    if upgrade.adds(Feature::Subgroups) {
+        consequences.extend(dormant::review_subgroups(&mut client).await);
+    }
+    options.consent.obtain(consequences, upgrade.dry_run)?;
     if upgrade.from < upgrade.to {
         set_level(&mut client, upgrade.to, Change::Upgrade, upgrade.dry_run).await?;
     }
@@ -187,9 +196,6 @@ pub(super) async fn run(options: Options) -> Result<()> {
         say(
             "note: this level lets ACLs match the groups in tokens, which stays off until you set acl.groups.claim",
         );
-    }
-    if upgrade.adds(Feature::Subgroups) {
-        dormant::note_subgroups(&mut client).await;
     }
     Ok(())
 }

@@ -19,12 +19,16 @@ use super::damage::Damage;
 use super::disks::{self, BadDirectory};
 use super::survival::Survival;
 use super::upgrade;
+use crate::broker::liveness::UNREACHABLE;
 use crate::leaderless::{self, Leaderless};
 use crate::output::{Report, Table, joined, optional, printable};
 use crate::problems::{self, Reported};
 use crate::quorum::{self, NoLeader, Quorum};
-use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
+use crate::topic::{MIN_INSYNC_REPLICAS, described, min_insync_replicas};
 use crate::{facts, reassign};
+
+const HIDDEN_ERRORS: &str =
+    "some problems concern topics or groups that you may not describe, so ask an administrator";
 
 #[derive(Debug, Serialize)]
 pub(super) struct View {
@@ -66,6 +70,11 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
+    /// Whether the only errors are ones that this user may not see.
+    pub(super) fn is_unknown(&self) -> bool {
+        self.missing == [HIDDEN_ERRORS]
+    }
+
     pub(super) fn add_error(&mut self, problem: Problem) {
         self.missing.push(problem.message.clone());
         self.listing.problems.insert(0, problem);
@@ -92,6 +101,8 @@ struct BrokerView {
     port: i32,
     rack: Option<String>,
     fenced: bool,
+    /// `live`, `fenced` or `unreachable`
+    state: &'static str,
     controller: bool,
     /// Null if the broker does not report its release.
     release: Option<String>,
@@ -160,7 +171,7 @@ impl View {
             disks::query(client, &live),
             Damage::query(client, &metadata)
         );
-        let view = Self {
+        let mut view = Self {
             survival,
             bad_directories,
             damage,
@@ -170,10 +181,23 @@ impl View {
             awaits_founders,
             ..Self::of(cluster, quorum, counts)
         };
+        if view.controller.is_none() {
+            view.doubt_silent_brokers();
+        }
         Ok(Self {
             verdict: view.verdict(None),
             ..view
         })
+    }
+
+    /// Only a controller fences brokers, so without one the metadata go on calling them live.
+    fn doubt_silent_brokers(&mut self) {
+        let silent = &self.reported.unreachable;
+        for broker in self.brokers.iter_mut().filter(|it| silent.contains(&it.id)) {
+            broker.state = UNREACHABLE;
+            self.live_brokers -= 1;
+        }
+        self.reported.note_lack_of_controller();
     }
 
     /// Like [`Self::query`], and also asks the brokers that have answered for their releases.
@@ -191,6 +215,7 @@ impl View {
         let fenced_brokers = cluster.brokers.iter().filter(|one| one.is_fenced).count();
         let controller = cluster.controller;
         let brokers = cluster.brokers.into_iter().map(|broker| BrokerView {
+            state: broker.state(),
             id: broker.id,
             host: broker.host,
             port: broker.port,
@@ -260,6 +285,9 @@ impl View {
                 }
                 _ => {}
             }
+        }
+        if missing.is_empty() && listing.not_checked.iter().any(|it| it.hides_errors) {
+            missing.push(HIDDEN_ERRORS.to_owned());
         }
         Verdict { missing, listing }
     }
@@ -363,7 +391,7 @@ impl View {
                 text
             }
         };
-        let ids = |is_fenced: bool| or_none(joined(&self.ids(|broker| broker.fenced == is_fenced)));
+        let ids = |state| or_none(joined(&self.ids(|broker| broker.state == state)));
         let leader = self.quorum.as_ref().and_then(Quorum::leader);
         let voters = self.quorum.as_ref().map(|quorum| joined(&quorum.voters()));
         let absent = self.quorum.as_ref().map(Quorum::absent_controllers);
@@ -381,8 +409,8 @@ impl View {
             "live={} fenced={} controller={} quorum-leader={} voters={} topics={topics} partitions={partitions} \
              under-replicated={under_replicated_partitions} under-min-isr={under_min_isr_partitions} \
              leaderless={leaderless_partitions} offline={offline_replicas} bad-directories={} damaged={}{absent}{codes}",
-            ids(false),
-            ids(true),
+            ids("live"),
+            ids("fenced"),
             or_none(optional(self.controller)),
             or_none(optional(leader)),
             or_none(optional(voters)),
@@ -421,17 +449,17 @@ impl Counts {
     }
 }
 
-/// Each topic's `min.insync.replicas`. Omits a topic that was deleted in the meantime, and therefore
-/// has no settings.
+/// Each topic's `min.insync.replicas`, or `None` if the user may not read it. Omits a topic that was
+/// deleted in the meantime, and therefore has no settings.
 async fn minimums(
     client: &mut Client,
     metadata: &Metadata,
 ) -> Result<BTreeMap<String, Option<usize>>> {
     let names: Vec<_> = metadata.topics.keys().cloned().collect();
-    let settings = settings(client, &names, Some(MIN_INSYNC_REPLICAS)).await?;
+    let settings = described(client, &names, Some(&[MIN_INSYNC_REPLICAS])).await?;
     let minimums = settings
         .into_iter()
-        .map(|(name, it)| (name, min_insync_replicas(&it)));
+        .map(|(name, it)| (name, it.ok().and_then(|it| min_insync_replicas(&it))));
     Ok(minimums.collect_tree())
 }
 
@@ -499,7 +527,7 @@ impl Report for View {
                 &broker.host,
                 &broker.port,
                 &optional(broker.rack.as_ref()),
-                &if broker.fenced { "fenced" } else { "live" },
+                &broker.state,
                 &if broker.controller { "yes" } else { "no" },
                 &optional(broker.release.as_ref()),
             ]);

@@ -10,6 +10,8 @@ mod decoder;
 mod filter;
 mod path;
 mod results;
+mod spread;
+mod transactions;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -30,6 +32,8 @@ use tokio::time::Instant;
 use self::decoder::{Decoder, Undecoded};
 use self::filter::Filter;
 use self::results::{Match, Range, Results, Scan};
+use self::spread::Spread;
+use self::transactions::{Outcome, Transactions, Unstable};
 use super::DecodeFlags;
 use super::decoding::needs_decoding;
 use super::format::Shown;
@@ -71,9 +75,10 @@ pub(crate) struct Options {
     /// Stop after this time
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
     within: Duration,
-    /// The isolation level; `read_committed` hides the records of open and aborted transactions
-    #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted")]
-    isolation: Isolation,
+    /// The isolation level; `read_committed` also hides everything from the first open transaction on
+    /// [default: leave out aborted records, and mark those of open transactions]
+    #[arg(long, value_name = "LEVEL")]
+    isolation: Option<Isolation>,
     #[command(flatten)]
     reporting: Reporting,
     #[command(flatten)]
@@ -99,7 +104,7 @@ impl FromStr for Place {
 struct Found {
     /// As `ottla consume --json` prints them.
     records: Vec<Value>,
-    /// The number of records examined.
+    /// The number of records examined, without those that a resumed search will examine again.
     searched: u64,
     /// Whether the time limit was reached. A partition may then have records that belong in this
     /// result.
@@ -151,8 +156,16 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         .await?;
     let decoder = registry.map(Decoder::new).transpose()?;
     let deadline = Instant::now() + options.within;
-    let uncommitted = uncommitted(&mut client, &options, &led).await?;
+    let mut unstable = unstable_parts(&mut client, &options, &led).await?;
     let scans = scans(&mut client, &options, &led).await?;
+    let mut uncommitted = Vec::new();
+    if options.isolation == Some(Isolation::ReadCommitted) {
+        let held = std::mem::take(&mut unstable).into_iter();
+        uncommitted.extend(
+            held.filter(|(_, it)| it.start < it.end)
+                .map(|(index, _)| index),
+        );
+    }
     let results = Results::new(scans, options.max_messages.into(), options.offset.is_some());
     let mut search = Search {
         client,
@@ -162,28 +175,13 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         decoder,
         deadline,
         results,
+        transactions: Transactions::new(unstable),
+        spread: Spread::default(),
         searched: 0,
         encoded: 0,
         obstacles: BTreeMap::new(),
     };
-    // Search the partitions in turns, so that a search that times out has covered the first range
-    // of every partition.
-    let mut timed_out = false;
-    while !timed_out && !search.results.open().is_empty() {
-        let searched_before = search.searched;
-        for partition in search.results.open() {
-            timed_out = Instant::now() >= search.deadline;
-            if timed_out {
-                break;
-            }
-            search.step(partition).await?;
-        }
-        // A repair may remove the obstacle. Pause before retrying, because a broker refuses a
-        // damaged range immediately.
-        if search.searched == searched_before && !search.obstacles.is_empty() {
-            tokio::time::sleep(RETRY_BACKOFF).await;
-        }
-    }
+    let timed_out = search.run().await?;
     search.filter.check_understood()?;
     let open = search.results.open();
     search
@@ -197,31 +195,44 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         )
         .await;
     }
-    let found = Found {
+    let mut found = Found {
         warnings: search.warnings(),
         lacks_decoder: search.lacks_decoder(),
-        searched: search.searched,
+        searched: search.searched.min(search.results.covered()),
         timed_out,
         has_more: search.results.has_more(),
         resume: search
             .results
             .resume(options.resume.iter().map(|place| (place.0, place.1))),
         leaderless,
-        unreadable: search.obstacles.into_values().collect(),
+        unreadable: std::mem::take(&mut search.obstacles)
+            .into_values()
+            .collect(),
         uncommitted,
-        undecoded: search.decoder.and_then(|decoder| decoder.undecoded),
-        records: search.results.into_records(),
+        undecoded: search.decoder.as_mut().and_then(|it| it.undecoded.take()),
+        records: search.results.take_records(),
     };
+    if found.has_more && options.resume.is_empty() {
+        // The result stands without it.
+        let _ = search.probe_other_partitions(&led).await;
+    }
+    found.warnings.extend(search.spread.warning());
     let format = options.reporting.format();
     print(&found, format)?;
     if format == OutputFormat::Table {
         found.explain(options.max_messages.into());
     }
     // The console shows the report, and has no use for an exit code.
-    if found.records.is_empty() && found.is_obstructed() && !embedded::is_inside_node() {
+    if !found.records.is_empty() || embedded::is_inside_node() {
+        return Ok(());
+    }
+    let topic = &options.topic;
+    if found.is_obstructed() {
+        bail!("a match may exist, because parts of topic {topic} could not be read");
+    }
+    if found.timed_out {
         bail!(
-            "a match may exist, because parts of topic {} could not be read",
-            options.topic
+            "a match may exist, because the time ran out before all of topic {topic} was searched"
         );
     }
     Ok(())
@@ -245,6 +256,10 @@ impl Found {
             };
             say(&format!(
                 "stopped after {searched} records: {longer}continue with --resume {resume}"
+            ));
+        } else if self.has_more && wanted > 1 {
+            say(&format!(
+                "stopped after {wanted} matches, and there may be more: raise --max-messages, or continue with --resume {resume}"
             ));
         } else if self.records.is_empty() && !self.is_obstructed() && !self.lacks_decoder {
             say(&format!("no match in {searched} records"));
@@ -321,14 +336,14 @@ fn partitions(options: &Options, metadata: &Metadata) -> Result<(Vec<i32>, Vec<i
     Ok(wanted.partition(|index| all[*index].leader.is_some()))
 }
 
-/// The partitions in which an open transaction hides records from this search.
-async fn uncommitted(
+/// What each partition has beyond its last stable offset, unless transactions do not matter.
+async fn unstable_parts(
     client: &mut Client,
     options: &Options,
     partitions: &[i32],
-) -> Result<Vec<i32>> {
-    if options.isolation == Isolation::ReadUncommitted {
-        return Ok(Vec::new());
+) -> Result<BTreeMap<i32, Unstable>> {
+    if options.isolation == Some(Isolation::ReadUncommitted) {
+        return Ok(BTreeMap::new());
     }
     let keys: Vec<_> = partitions
         .iter()
@@ -340,10 +355,19 @@ async fn uncommitted(
         .all_offsets(&keys, At::Latest, Isolation::ReadUncommitted)
         .await?;
     let stable = client
-        .all_offsets(&keys, At::Latest, options.isolation)
+        .all_offsets(&keys, At::Latest, Isolation::ReadCommitted)
         .await?;
-    let held = keys.iter().filter(|key| stable.get(key) < ends.get(key));
-    Ok(held.map(|key| key.1).collect())
+    let parts = keys.iter().map(|key| {
+        let of = |answers: &ListedOffsets| answers.get(key).copied().flatten().unwrap_or(0);
+        (
+            key.1,
+            Unstable {
+                start: of(&stable),
+                end: of(&ends),
+            },
+        )
+    });
+    Ok(parts.collect_tree())
 }
 
 /// Determines the offsets to search in each partition.
@@ -353,7 +377,7 @@ async fn scans(
     partitions: &[i32],
 ) -> Result<BTreeMap<i32, Scan>> {
     let topic = &options.topic;
-    let level = options.isolation;
+    let level = options.isolation.unwrap_or_default();
     let keys: Vec<_> = partitions
         .iter()
         .map(|index| (topic.clone(), *index))
@@ -407,6 +431,8 @@ struct Search<'a> {
     decoder: Option<Decoder>,
     deadline: Instant,
     results: Results,
+    transactions: Transactions,
+    spread: Spread,
     searched: u64,
     /// The number of searched records that seem to need a decoder. Counted only if there is no
     /// decoder.
@@ -430,6 +456,26 @@ impl Search<'_> {
             ));
         }
         warnings
+    }
+
+    /// Searches the partitions in turns, so that a search that times out has covered the first range
+    /// of every partition. Returns whether it has timed out.
+    async fn run(&mut self) -> Result<bool> {
+        while !self.results.open().is_empty() {
+            let searched_before = self.searched;
+            for partition in self.results.open() {
+                if Instant::now() >= self.deadline {
+                    return Ok(true);
+                }
+                self.step(partition).await?;
+            }
+            // A repair may remove the obstacle. Pause before retrying, because a broker refuses a
+            // damaged range immediately.
+            if self.searched == searched_before && !self.obstacles.is_empty() {
+                tokio::time::sleep(RETRY_BACKOFF).await;
+            }
+        }
+        Ok(false)
     }
 
     /// Searches the next range of offsets of a partition.
@@ -495,6 +541,7 @@ impl Search<'_> {
     ) -> Result<Option<i64>> {
         loop {
             let mut missing = None;
+            let mut undecided = None;
             let mut is_late = false;
             for_each_record(
                 &self.options.topic,
@@ -516,15 +563,32 @@ impl Search<'_> {
                     let Ok(readings) = verdict.inspect_err(|id| missing = Some(*id)) else {
                         return Ok(false);
                     };
+                    let outcome = match readings {
+                        Some(_) => self.transactions.outcome(partition, records, position),
+                        None => Ok(Outcome::Committed),
+                    };
+                    let Ok(outcome) = outcome.inspect_err(|it| undecided = Some(*it)) else {
+                        return Ok(false);
+                    };
                     self.searched += 1;
                     self.encoded += u64::from(self.decoder.is_none() && needs_decoding(record));
                     range.saw(record.timestamp_ms);
-                    if let Some(readings) = readings {
-                        range.push(Match::of(record)?.with(readings));
+                    if let Some(readings) = readings.filter(|_| outcome != Outcome::Aborted) {
+                        if let Some(key) = record.key.filter(|_| self.options.filter.names_key()) {
+                            self.spread.saw(key, partition);
+                        }
+                        range.push(Match::of(record)?.with(readings).marked(outcome.mark()));
                     }
                     Ok(range.wants_more())
                 },
             )?;
+            if let Some(written) = undecided {
+                if Instant::now() >= self.deadline {
+                    return Ok(Some(position));
+                }
+                self.read_ahead(written).await?;
+                continue;
+            }
             let Some((id, decoder)) = missing.zip(self.decoder.as_mut()) else {
                 return Ok(is_late.then_some(position));
             };
@@ -540,7 +604,10 @@ impl Search<'_> {
     /// Fetches the batches from `position` on.
     async fn fetch(&mut self, partition: i32, position: i64) -> Result<Fetched> {
         let topic = &self.options.topic;
-        let isolation = self.options.isolation;
+        let isolation = match self.transactions.unstable.get(&partition) {
+            Some(unstable) if position < unstable.start => Isolation::ReadCommitted,
+            _ => self.options.isolation.unwrap_or_default(),
+        };
         let query = async |client: &Client, metadata: &Metadata| {
             let refused = |code| ClientError::Partition {
                 topic: topic.clone(),
@@ -640,7 +707,11 @@ impl Report for Found {
                 &record["offset"],
                 &time,
                 &text("key"),
-                &text("value"),
+                &match record["transaction"].as_str() {
+                    Some("open") => format!("{} (transaction still open)", text("value")),
+                    Some(_) => format!("{} (transaction may be open or aborted)", text("value")),
+                    None => text("value"),
+                },
             ]);
         }
         table.write(out)

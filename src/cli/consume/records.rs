@@ -11,6 +11,7 @@ use std::ops::Range;
 
 use anyhow::{Context, Result, bail};
 use ottla_storage::batch::{BatchView, Batches, EndTxnMarker, Record, TimestampType};
+use ottla_wire::messages::fetch::PartitionData;
 
 use super::format::Shown;
 use crate::embedded;
@@ -90,6 +91,48 @@ pub(super) fn for_each_record(
         }
     }
     Ok(())
+}
+
+/// The keys that are not empty, up to any damage.
+pub(crate) fn keys_in(topic: &str, data: &PartitionData<'_>) -> Vec<Vec<u8>> {
+    let mut keys = Vec::new();
+    let records = super::printer::bytes_of(data);
+    let _ = for_each_record(
+        topic,
+        data.partition_index,
+        records,
+        0,
+        Aborted::new(),
+        |record| {
+            keys.extend(record.key.filter(|it| !it.is_empty()).map(<[u8]>::to_vec));
+            Ok(true)
+        },
+    );
+    keys
+}
+
+/// The producer whose transaction has written the record at `offset`, if a transaction has.
+pub(super) fn transactional_producer(records: &[u8], offset: i64) -> Option<i64> {
+    let mut batches = Batches::new(records).map_while(Result::ok);
+    let batch = batches.find(|it| it.header().next_offset().get() > offset)?;
+    let header = batch.header();
+    let producer = header.producer_id().map(ottla_storage::ProducerId::get);
+    producer.filter(|_| header.attributes().is_transactional())
+}
+
+/// The offset of the producer's first marker after `offset`, and whether it aborts.
+pub(super) fn next_marker(records: &[u8], producer: i64, offset: i64) -> Option<(i64, bool)> {
+    let (size_max, _) = limits();
+    let marker = Batches::new(records).map_while(Result::ok).find(|batch| {
+        let header = batch.header();
+        header.attributes().is_control()
+            && header.base_offset().get() > offset
+            && header.producer_id().is_some_and(|it| it.get() == producer)
+    })?;
+    Some((
+        marker.header().base_offset().get(),
+        is_abort(&marker, size_max).ok()?,
+    ))
 }
 
 /// Whether `records` hold the marker of an aborted transaction at one of these offsets.

@@ -37,7 +37,9 @@ impl Url {
 
     /// A saved token goes only to its profile's hosts, and leaves this machine only with TLS.
     pub(super) fn may_get_login_of(&self, profile: &Profile) -> bool {
-        let has_tls = self.is_https.unwrap_or(profile.get("tls") == Some("true"));
+        let has_tls = self
+            .is_https
+            .unwrap_or_else(|| profile.get("tls") == Some("true"));
         login::has_login_for_host(profile, &self.address.host)
             && profile.login_files().renewal.exists()
             && (has_tls || self.is_loopback())

@@ -17,13 +17,14 @@ use super::owned::Owned;
 use super::plan::{Action, Effect, Plan, Risk, plan};
 use super::shown::Shown;
 use super::state::{Declared, Id, Observed};
-use super::{files, settings, usage};
+use super::undeclared::Undeclared;
+use super::{files, losses, settings, usage};
 use crate::group::share;
 use crate::output::{counted, joined, print};
 use crate::reassign::Moving;
 use crate::registry::Location;
 use crate::stops::Stops;
-use crate::{Reporting, confirm, queue, say};
+use crate::{Reporting, confirm, consequences, queue, say};
 
 /// The cluster differs from the files. The differences have been printed.
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +77,19 @@ pub(crate) async fn diff(input: &Input) -> Result<()> {
     let mut cluster = Cluster::open(&input.reporting.connect, &input.location)?;
     let found = cluster.observe(&declared).await?;
     let planned = plan(&declared, &found);
-    show(&mut cluster.client, &planned, &declared, &found, input).await?;
+    let undeclared = Undeclared::count(&mut cluster, &declared).await;
+    show(
+        &mut cluster.client,
+        &planned,
+        &declared,
+        &found,
+        input,
+        Some(&undeclared),
+    )
+    .await?;
+    if let Some(note) = undeclared.note() {
+        say(&format!("note: {note}"));
+    }
     review_queues(&mut cluster.client, &declared, &found).await;
     if cluster.may_hide_resources().await {
         say("note: the result covers only the resources that you have permission to describe");
@@ -95,7 +108,18 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let mut cluster = Cluster::open(&input.reporting.connect, &input.location)?;
     let found = cluster.observe(&declared).await?;
     let planned = plan(&declared, &found);
-    show(&mut cluster.client, &planned, &declared, &found, input).await?;
+    consequences::announce(
+        losses::of_plan(&mut cluster.client, &planned, &found, &options.moving).await,
+    );
+    show(
+        &mut cluster.client,
+        &planned,
+        &declared,
+        &found,
+        input,
+        None,
+    )
+    .await?;
     note_unused_passwords(&declared, &found);
     note_new_queues(&declared, &found);
     review_queues(&mut cluster.client, &declared, &found).await;
@@ -140,6 +164,15 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
         "applied {}",
         counted(planned.steps.len(), "change")
     ));
+    for step in planned
+        .steps
+        .iter()
+        .filter(|it| it.action == Action::Configure)
+    {
+        if let Id::Group(name) = &step.id {
+            queue::retries::review(&mut cluster.client, name).await;
+        }
+    }
     let moves = planned
         .steps
         .iter()
@@ -158,13 +191,14 @@ async fn show(
     declared: &Declared,
     found: &Observed,
     input: &Input,
+    undeclared: Option<&Undeclared>,
 ) -> Result<()> {
     for warning in &planned.warnings {
         say(&format!("warning: {warning}"));
     }
     let usages = usage::of_deleted_topics(client, planned).await?;
     let printed = print(
-        &Shown::new(planned, declared, &found.name, &usages),
+        &Shown::new(planned, declared, &found.name, &usages, undeclared),
         input.reporting.format(),
     );
     printed.map_err(|error| {

@@ -2,16 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::rc::Rc;
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Error, Result, anyhow, ensure};
 use toml::de::{DeTable, DeValue};
+use toml_parser::lexer::TokenKind;
+
+/// The most that [`weight`] may be. Such a file takes about 300 MiB to parse.
+const WEIGHT_MAX: usize = 3_500_000;
 
 #[derive(Clone, Debug)]
 pub(super) struct Node {
     /// `FILE:LINE`
     pub(super) place: String,
     /// The key of this value, or of the list that contains it.
-    pub(super) key: String,
+    pub(super) key: Rc<str>,
     is_heading: bool,
     content: Content,
 }
@@ -36,6 +41,10 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Node> {
         .replace("\r\n", "\n")
         .replace('\r', "\n");
     let text = without_fence(&text);
+    ensure!(
+        weight(text) <= WEIGHT_MAX,
+        "{file} has too many tables and values for one file: split it into several"
+    );
     let source = Source {
         file,
         text,
@@ -58,11 +67,23 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Node> {
             error.message()
         )
     })?;
-    let root = source.node("the file", 0, &DeValue::Table(table.into_inner()));
+    let root = source.node(&"the file".into(), 0, &DeValue::Table(table.into_inner()));
     Ok(Node {
         is_heading: false,
         ..root
     })
+}
+
+/// A measure of the memory that the text needs once it is parsed.
+fn weight(text: &str) -> usize {
+    let tokens = toml_parser::Source::new(text).lex();
+    let weights = tokens.map(|token| match token.kind() {
+        TokenKind::LeftCurlyBracket | TokenKind::Dot => 16,
+        TokenKind::LeftSquareBracket => 6,
+        TokenKind::Comma | TokenKind::Equals => 4,
+        _ => 1,
+    });
+    weights.sum()
 }
 
 /// Removes a code fence of Markdown around the whole text. The lines keep their numbers.
@@ -96,7 +117,7 @@ impl Source<'_> {
         &self.text[start..end]
     }
 
-    fn node(&self, key: &str, at: usize, value: &DeValue<'_>) -> Node {
+    fn node(&self, key: &Rc<str>, at: usize, value: &DeValue<'_>) -> Node {
         let content = match value {
             DeValue::String(text) => Content::Text(text.to_string()),
             DeValue::Integer(number) => Content::Text(number.to_string()),
@@ -111,14 +132,18 @@ impl Source<'_> {
             }
             DeValue::Table(table) => {
                 let nodes = table.iter().map(|(name, item)| {
-                    self.node(name.get_ref(), name.span().start, item.get_ref())
+                    self.node(
+                        &Rc::from(&**name.get_ref()),
+                        name.span().start,
+                        item.get_ref(),
+                    )
                 });
                 Content::Table(nodes.collect())
             }
         };
         Node {
             place: self.place(at),
-            key: key.to_owned(),
+            key: Rc::clone(key),
             is_heading: self.line(at).trim_start().starts_with('['),
             content,
         }

@@ -210,15 +210,21 @@ async fn any_broker(client: &mut Client) -> Result<(String, Client)> {
     Ok((id.to_string(), client.only(broker.address)))
 }
 
+pub(super) async fn keys_of_cluster_settings(client: &mut Client) -> Result<Vec<String>> {
+    let described = described::read(client, Kind::Broker, &[String::new()]).await?;
+    Ok(described
+        .into_iter()
+        .flat_map(|(_, it)| it.own.into_keys())
+        .collect())
+}
+
 async fn cluster_settings(
     client: &mut Client,
     files: &Declared,
     found: &mut Observed,
 ) -> Result<()> {
     for (_, mut values) in described::read(client, Kind::Broker, &[String::new()]).await? {
-        values.own.retain(|key, _| {
-            files.owned.covers(Section::Settings, key) || files.state.settings.contains_key(key)
-        });
+        values.own.retain(|key, _| files.manages_setting(key));
         found.state.settings = values.own;
     }
     let (name, mut broker) = any_broker(client).await?;
@@ -308,7 +314,7 @@ async fn size_limit(
     Ok(entries.ok().and_then(|it| value(it, DEFAULT_SIZE_SETTING)))
 }
 
-async fn groups(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
+async fn configurable_groups(client: &mut Client) -> Result<Vec<String>> {
     let request = ListConfigResourcesRequest {
         resource_types: vec![Kind::Group as i8],
     };
@@ -319,7 +325,18 @@ async fn groups(client: &mut Client, files: &Declared, found: &mut Observed) -> 
         .config_resources
         .iter()
         .filter(|it| it.resource_type == Kind::Group as i8);
-    let mut names: Vec<_> = listed.map(|it| it.resource_name.to_string()).collect();
+    Ok(listed.map(|it| it.resource_name.to_string()).collect())
+}
+
+pub(super) async fn groups_with_settings(client: &mut Client) -> Result<Vec<String>> {
+    let names = configurable_groups(client).await?;
+    let mut described = described::read(client, Kind::Group, &names).await?;
+    described.retain(|(_, values)| !values.own.is_empty());
+    Ok(described.into_iter().map(|(name, _)| name).collect())
+}
+
+async fn groups(client: &mut Client, files: &Declared, found: &mut Observed) -> Result<()> {
+    let mut names = configurable_groups(client).await?;
     names.retain(|name| files.manages(&Id::Group(name.clone())));
     for (name, values) in described::read(client, Kind::Group, &names).await? {
         if settings::starts_at_oldest_job(&values.own) {

@@ -117,15 +117,8 @@ pub(super) fn subject_of(acl: &Acl) -> Option<&str> {
         .filter(|_| schemas::is_about_subjects(acl))
 }
 
-/// Whether a topic belongs to the cluster itself, so that no file can own it. The last two exist
+/// Whether a topic belongs to the cluster itself, so that no file can own it. The last one exists
 /// only in Apache Kafka.
 pub(super) fn is_internal(topic: &str) -> bool {
-    [
-        ottla_metadata::GROUP_TOPIC,
-        ottla_metadata::TRANSACTION_TOPIC,
-        schemas::TOPIC,
-        "__share_group_state",
-        "__remote_log_metadata",
-    ]
-    .contains(&topic)
+    crate::topic::is_internal(topic) || [schemas::TOPIC, "__remote_log_metadata"].contains(&topic)
 }

@@ -141,7 +141,7 @@ impl Parser<'_> {
 
     fn resource(&mut self, heading: &str, mut node: Node) -> Result<()> {
         let is_absent = node.take_absent()?;
-        let name = node.key.clone();
+        let name = node.key.to_string();
         match heading {
             _ if name.is_empty() => Err(node.error(format!("a {heading} needs a name"))),
             "acl" => self.acl(&node, is_absent),
@@ -250,7 +250,7 @@ impl Parser<'_> {
     }
 
     fn topic(&mut self, table: &Node) -> Result<()> {
-        let id = Id::Topic(table.key.clone());
+        let id = Id::Topic(table.key.to_string());
         let mut topic = Topic::default();
         for (key, node) in table.dotted()? {
             if is_same_key(&key, "partitions") {
@@ -266,7 +266,10 @@ impl Parser<'_> {
                 )));
             }
         }
-        self.declared.state.topics.insert(table.key.clone(), topic);
+        self.declared
+            .state
+            .topics
+            .insert(table.key.to_string(), topic);
         self.declare(&id, table)
     }
 
@@ -281,14 +284,19 @@ impl Parser<'_> {
             (None, None) => None,
         };
         if let Some(password) = password {
-            self.declared.passwords.insert(table.key.clone(), password);
+            self.declared
+                .passwords
+                .insert(table.key.to_string(), password);
         }
         let hashes = match fields.get("mechanisms") {
             Some(list) => mechanisms(list)?,
             None => BTreeSet::from(ScramHash::ALL),
         };
-        self.declared.state.users.insert(table.key.clone(), hashes);
-        self.declare(&Id::User(table.key.clone()), table)
+        self.declared
+            .state
+            .users
+            .insert(table.key.to_string(), hashes);
+        self.declare(&Id::User(table.key.to_string()), table)
     }
 
     fn quota(&mut self, table: &Node, is_absent: bool) -> Result<()> {

@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::plan::{Edit, Effect, Plan, Risk};
 use super::settings;
 use super::state::{ClusterName, Declared, Id};
+use super::undeclared::Undeclared;
 use super::usage::Usage;
 use crate::output::{Report, joined, printable};
 
@@ -17,6 +18,9 @@ pub(super) struct Shown<'a> {
     totals: Totals,
     changes: Vec<ShownStep<'a>>,
     obstacles: &'a [String],
+    /// Only from `ottla diff`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undeclared: Option<&'a Undeclared>,
 }
 
 #[derive(Serialize)]
@@ -47,6 +51,7 @@ impl<'a> Shown<'a> {
         declared: &'a Declared,
         cluster: &'a ClusterName,
         usages: &'a BTreeMap<Id, Usage>,
+        undeclared: Option<&'a Undeclared>,
     ) -> Self {
         let changes = planned.steps.iter().map(|step| ShownStep {
             id: &step.id,
@@ -74,6 +79,7 @@ impl<'a> Shown<'a> {
             },
             changes: changes.collect(),
             obstacles: &planned.obstacles,
+            undeclared,
         }
     }
 }

@@ -183,6 +183,10 @@ impl Declared {
         is_of_absent_subject || self.places.contains_key(id)
     }
 
+    pub(super) fn manages_setting(&self, key: &str) -> bool {
+        self.owned.covers(Section::Settings, key) || self.state.settings.contains_key(key)
+    }
+
     pub(super) fn declares(&self, section: Section) -> bool {
         let section_of =
             |id: &Id| owned::claim(id).map_or(Section::Settings, |(section, _)| section);

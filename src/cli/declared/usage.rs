@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::Result;
-use ottla_client::{At, Client, Isolation, Topics};
+use ottla_client::{Client, Topics};
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
 use super::plan::{Action, Plan};
 use super::state::Id;
 use crate::group::list::readers_by_topic;
+use crate::topic::extent;
 use crate::{log_dirs, value};
 
 #[derive(Debug, Serialize)]
 pub(super) struct Usage {
     /// The number of offsets, which includes compacted records and transaction markers.
-    records: Option<i64>,
+    records: Option<u64>,
     /// The size of one replica of each partition on the brokers' disks.
     bytes: Option<u64>,
     /// The groups and queues that have a position in the topic.
@@ -52,10 +53,8 @@ pub(super) async fn of_deleted_topics(
             .keys()
             .map(|index| (name.clone(), *index))
             .collect();
-        let start = sum_of_offsets(client, &partitions, At::Earliest).await;
-        let end = sum_of_offsets(client, &partitions, At::Latest).await;
         let usage = Usage {
-            records: start.zip(end).map(|(start, end)| end - start),
+            records: extent::record_count(client, &partitions).await,
             bytes: partitions
                 .iter()
                 .map(|it| sizes.get(it)?.values().max())
@@ -67,17 +66,6 @@ pub(super) async fn of_deleted_topics(
         usages.insert(Id::Topic(name.clone()), usage);
     }
     Ok(usages)
-}
-
-async fn sum_of_offsets(client: &mut Client, partitions: &[(String, i32)], at: At) -> Option<i64> {
-    let answers = client
-        .offsets_now(partitions, at, Isolation::ReadUncommitted)
-        .await
-        .answers;
-    partitions
-        .iter()
-        .map(|it| answers.get(it)?.as_ref().ok()?.offset)
-        .sum()
 }
 
 impl fmt::Display for Usage {

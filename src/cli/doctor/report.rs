@@ -300,6 +300,10 @@ impl Report for Diagnosis {
             writeln!(out, "passed: {}", listed(&self.passed))?;
         }
         match self.findings.len() {
+            0 if self.not_checked.is_empty() && !self.warnings.is_empty() => writeln!(
+                out,
+                "no problems found; read the warnings above, which do not change the exit code"
+            ),
             0 if self.not_checked.is_empty() => writeln!(out, "no problems found"),
             0 => writeln!(out, "no problems found, but some checks could not be made"),
             1 => writeln!(out, "1 problem found"),

@@ -116,6 +116,13 @@ pub(super) async fn run(command: Command) -> Result<()> {
     if matches!(command, Command::Set { .. }) {
         advise(&mut client, group, &settings).await;
     }
+    if !dry_run.is_on
+        && settings
+            .iter()
+            .any(|it| ottla_config::share::is_key(it.key))
+    {
+        queue::retries::review(&mut client, group).await;
+    }
     print(
         &Changed {
             group,

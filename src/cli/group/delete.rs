@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::inspect::inspect;
 use super::list;
+use crate::consequences::{self, Consequence, Loss, amount, survey};
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, print, printable};
 use crate::topic::selection::compile;
@@ -95,6 +96,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
         ));
     }
     if !options.yes && !options.dry_run.is_on {
+        // A script without --yes must fail at once, even if the cluster is unreachable.
+        confirm::require_terminal()?;
+    }
+    let mut client = options.reporting.connect.client()?;
+    consequences::announce(consequence(&client, &groups).await);
+    if !options.yes && !options.dry_run.is_on {
         let names = match of_queues {
             _ if !options.regex => groups.join(", "),
             Some(queues) => format!(
@@ -105,7 +112,6 @@ pub(super) async fn run(options: Options) -> Result<()> {
         };
         confirm::deletion_of(&format!("{names}, with all offsets"))?;
     }
-    let mut client = options.reporting.connect.client()?;
     let mut outcomes = Outcomes::default();
     for group in &groups {
         let outcome = if options.dry_run.is_on {
@@ -135,6 +141,24 @@ pub(super) async fn run(options: Options) -> Result<()> {
             if_denied(&errors)
         ),
     }
+}
+
+/// What the deletion of these groups or queues destroys. `None` if none of them exists.
+pub(crate) async fn consequence(client: &Client, groups: &[String]) -> Option<Consequence> {
+    let counts = survey(client, async |client| {
+        list::offset_counts(client, groups).await.ok()
+    })
+    .await;
+    let (names, count) = match counts {
+        Some(counts) if counts.is_empty() => return None,
+        Some(counts) => (listed(counts.keys()), counts.into_values().sum()),
+        None => (listed(groups), None),
+    };
+    let message = format!(
+        "this deletes {} of {names}, so new members start over, and skip or repeat records",
+        amount(count, "offset")
+    );
+    Some(Loss::Offsets.of(count, message))
 }
 
 /// The sorted names of the groups that match any of the expressions, and those of the queues among

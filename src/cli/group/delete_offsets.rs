@@ -16,8 +16,9 @@ use serde::Serialize;
 use super::inspect::{inspect, no_such_group, offsets};
 use super::scope::TopicScope;
 use super::share;
+use crate::consequences::{self, Loss};
 use crate::dry_run::DryRun;
-use crate::output::{Report, Table, optional, print};
+use crate::output::{Report, Table, counted, optional, print};
 use crate::{Reporting, confirm};
 
 #[derive(Debug, clap::Args)]
@@ -101,6 +102,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
             return Err(crate::access::no_offsets(&mut client, &finding, &advice).await);
         }
     }
+    let message = format!(
+        "this deletes {} of group {group}, so new members start over there, and skip or repeat records",
+        counted(committed.len(), "offset")
+    );
+    consequences::announce([Loss::Offsets.of_exactly(committed.len(), message)]);
     if options.dry_run.is_on {
         let is_read = |topic: &String| {
             found

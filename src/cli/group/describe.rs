@@ -120,7 +120,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     for name in names {
         match describe(&mut client, name).await {
             Ok(Some(group)) => groups.push(group),
-            Ok(None) => failures.push(no_such_group(name)),
+            Ok(None) => failures.push(absence_of(&mut client, name).await),
             Err(error) => failures.push(error.context(format!("group {name}"))),
         }
     }
@@ -148,6 +148,17 @@ pub(super) async fn run(options: Options) -> Result<()> {
             }
             bail!("{failed} of {all} groups could not be described")
         }
+    }
+}
+
+/// The error for a group that no coordinator describes.
+async fn absence_of(client: &mut Client, name: &str) -> anyhow::Error {
+    match super::list::state_of_streams_group(client, name).await {
+        Some(state) => anyhow::anyhow!(
+            "group {name} is {state}, and uses group.protocol=streams, which only Kafka's own tools can describe. ottla has no such \
+             groups, so set group.protocol=classic before you move the application"
+        ),
+        None => no_such_group(name),
     }
 }
 

@@ -29,7 +29,8 @@ const STATES: &[&str] = &[
     "NotReady",
 ];
 
-const TYPES: &[&str] = &["classic", "consumer", "share", "streams"];
+const STREAMS: &str = "streams";
+const TYPES: &[&str] = &["classic", "consumer", "share", STREAMS];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -203,6 +204,30 @@ pub(crate) async fn readers_by_topic(
         }
     }
     Ok(readers)
+}
+
+/// The number of offsets that each of these groups has, if it exists. Fails if a coordinator does
+/// not answer.
+pub(super) async fn offset_counts(
+    client: &mut Client,
+    names: &[String],
+) -> Result<BTreeMap<String, Option<u64>>> {
+    let names: BTreeSet<_> = names.iter().collect();
+    let mut groups = complete(client).await?;
+    groups.retain(|it| names.contains(&it.group));
+    let offsets = offsets_of(client, &groups).await?;
+    let counts = groups.into_iter().map(|one| {
+        let count = offsets.get(&one.group).map(|it| it.len() as u64);
+        (one.group, count)
+    });
+    Ok(counts.collect())
+}
+
+/// The state of a group that uses the protocol of Kafka Streams. Only Apache Kafka has such groups.
+pub(super) async fn state_of_streams_group(client: &mut Client, name: &str) -> Option<String> {
+    let mut groups = complete(client).await.ok()?.into_iter();
+    let found = groups.find(|it| it.group == name && it.group_type == STREAMS)?;
+    Some(found.state)
 }
 
 /// Looks for the groups that are ahead of their logs. A queue finds the new records by itself.

@@ -14,7 +14,7 @@ use std::io::{self, Write};
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{At, Client, CommittedOffsets, Isolation, ListedOffsets, Metadata, Topics};
 use ottla_platform::collect::CollectTree as _;
-use ottla_platform::shell::command_for;
+use ottla_platform::shell::{command_for, last_arguments};
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
@@ -23,8 +23,9 @@ use self::goal::{Goal, GoalFlags, Known};
 use super::inspect::{inspect, offsets};
 use super::scope::TopicScope;
 use super::share;
-use crate::output::{OutputFormat, Report, Table, optional, print};
-use crate::{Reporting, say};
+use crate::consequences::{self, Consequence, Loss};
+use crate::output::{OutputFormat, Report, Table, counted, optional, print};
+use crate::{Reporting, dry_run, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -76,6 +77,8 @@ struct Reset {
     /// The parsed time, if the reset is to a point in time.
     time: Option<String>,
     partitions: Vec<PartitionReset>,
+    /// The command that puts the previous offsets back, if any have changed.
+    undo: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -135,6 +138,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         executed: options.execute,
         time: goal.time(),
         partitions: plan(&mut client, &goals, &committed).await?,
+        undo: None,
     };
     conclude(&mut client, reset, options.reporting.format()).await
 }
@@ -158,12 +162,23 @@ async fn conclude(client: &mut Client, mut reset: Reset, format: OutputFormat) -
     for one in &reset.partitions {
         one.say_if_moved();
     }
+    consequences::announce(reset.consequence());
     if reset.executed {
-        execute(client, &mut reset).await?;
+        let outcome = execute(client, &mut reset).await;
+        reset.undo = reset.command_to_undo();
+        // Without an answer, the offsets may have changed all the same.
+        if let Some(undo) = reset
+            .undo
+            .as_ref()
+            .filter(|_| format == OutputFormat::Table || outcome.is_err())
+        {
+            say(&format!("to put the previous offsets back, run: {undo}"));
+        }
+        outcome?;
     }
     print(&reset, format)?;
     if !reset.executed {
-        say("this was a dry run: add --execute to change the offsets");
+        dry_run::note("this was a dry run: add --execute to change the offsets");
     }
     let all = reset.partitions.len();
     let failed = reset.partitions.iter().filter(|one| one.error.is_some());
@@ -363,6 +378,50 @@ async fn execute(client: &mut Client, reset: &mut Reset) -> Result<()> {
         one.error = code.is_error().then(|| code.name());
     }
     Ok(())
+}
+
+impl Reset {
+    /// The partitions whose offsets are replaced, each with the previous one.
+    fn replaced(&self) -> impl Iterator<Item = (&PartitionReset, i64)> {
+        let changed = self.partitions.iter().filter(|one| one.error.is_none());
+        changed.filter_map(|one| Some((one, one.before.filter(|it| *it != one.after)?)))
+    }
+
+    fn consequence(&self) -> Option<Consequence> {
+        let distances = || {
+            self.replaced()
+                .map(|(one, before)| one.after.saturating_sub(before))
+        };
+        let total = |sign| {
+            distances()
+                .filter(|it| it.signum() == sign)
+                .map(i64::unsigned_abs)
+                .sum()
+        };
+        let count = distances().count();
+        let message = format!(
+            "this replaces {} of group {}, which then skips {} and reads {} again",
+            counted(count, "offset"),
+            self.group,
+            consequences::records(Some(total(1))),
+            consequences::records(Some(total(-1)))
+        );
+        (count > 0).then(|| Loss::Offsets.of_exactly(count, message))
+    }
+
+    fn command_to_undo(&self) -> Option<String> {
+        let lines = self
+            .replaced()
+            .map(|(one, before)| format!("{},{},{before}", one.topic, one.partition));
+        let lines: Vec<_> = lines.collect();
+        let arguments = last_arguments(std::slice::from_ref(&self.group));
+        (!lines.is_empty()).then(|| {
+            format!(
+                "printf '%s\\n' {} | ottla group import-offsets --execute {arguments} -",
+                lines.join(" ")
+            )
+        })
+    }
 }
 
 impl PartitionReset {

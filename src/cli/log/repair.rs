@@ -12,6 +12,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_wire::messages::repair_logs::{RepairLogsRequest, RepairLogsRequestTopic};
 use serde::Serialize;
 
+use crate::consequences::{self, Loss};
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, joined, optional, print, printable};
 use crate::replica_logs::{self, Offsets, ReplicaLog, State, unanswered};
@@ -107,6 +108,17 @@ async fn skip_all(
         say("no offsets are lost, so nothing was skipped");
         return Ok(());
     }
+    consequences::record(wanted.iter().map(|one| {
+        let ranges = one.unreadable();
+        let count = ranges
+            .iter()
+            .map(|it| it.end_offset.abs_diff(it.start_offset))
+            .sum();
+        Loss::Records.of(
+            Some(count),
+            format!("this gives up {}", one.describe_skip()),
+        )
+    }));
     if options.dry_run.is_on {
         for one in &wanted {
             say(&format!("would skip {}", one.describe_skip()));

@@ -7,7 +7,6 @@ use ottla_metadata::mirror::{MirrorOptions, SourceSecret};
 use super::choices::{Addresses, Choices, addresses};
 use super::receipt::{Action, Outcome};
 use super::{Named, find, send};
-use crate::output::print;
 
 const UNDO: &str = "Undoing options";
 /// The flags, and groups of flags, that change options.
@@ -144,5 +143,5 @@ async fn convert(options: &Options) -> Result<()> {
     if !options.dry_run && !options.yes {
         convert(true).await?.confirm_removals()?;
     }
-    print(&convert(options.dry_run).await?, reporting.format())
+    convert(options.dry_run).await?.print(reporting.format())
 }

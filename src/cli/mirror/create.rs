@@ -7,7 +7,6 @@ use ottla_metadata::mirror::{MirrorOptions, SourceSecret};
 use super::choices::{Addresses, Choices, addresses};
 use super::receipt::{Action, Outcome, STILL_WRITTEN};
 use super::{Named, send};
-use crate::output::print;
 
 const DEFAULT_SYNC_INTERVAL_MS: u64 = 10_000;
 
@@ -139,5 +138,5 @@ pub(super) async fn run(options: Options) -> Result<()> {
         outcome(true, preview).confirm_removals()?;
     }
     let receipt = send(&mut client, &mirror.name, &order(dry_run)).await?;
-    print(&outcome(dry_run, receipt), mirror.reporting.format())
+    outcome(dry_run, receipt).print(mirror.reporting.format())
 }

@@ -9,7 +9,7 @@ use ottla_wire::error_code::ErrorCode;
 
 use super::{Named, counted, find, send};
 use crate::dry_run::DryRun;
-use crate::{confirm, say, topic};
+use crate::{confirm, consequences, say, topic};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -46,6 +46,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
             listed(&topics)
         )
     };
+    if !topics.is_empty() {
+        consequences::announce(topic::extent::of_deletion(&client, &topics).await);
+    }
     if options.dry_run.is_on {
         return options.dry_run.would(
             &format!("delete {doomed}"),

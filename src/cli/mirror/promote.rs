@@ -8,7 +8,6 @@ use ottla_client::mirror::Order;
 
 use super::receipt::{Action, Outcome};
 use super::{Named, find, repeat, send};
-use crate::output::print;
 use crate::value;
 
 #[derive(Debug, clap::Args)]
@@ -78,10 +77,8 @@ pub(super) async fn run(options: Options) -> Result<()> {
              `ottla mirror promote {name} --force` once the other topics have recovered"
         ));
     }
-    print(
-        &promotion.attempts(&mut client, options.dry_run).await?,
-        options.mirror.reporting.format(),
-    )
+    let outcome = promotion.attempts(&mut client, options.dry_run).await?;
+    outcome.print(options.mirror.reporting.format())
 }
 
 pub(super) struct Promotion<'a> {

@@ -5,11 +5,13 @@ use std::io::{self, Write};
 use anyhow::Result;
 use ottla_client::mirror::{OffsetRange, Receipt};
 use ottla_metadata::mirror::Promotion;
+use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
 use super::{besides_topics, counted, kind, write_remarks};
 use crate::confirm;
-use crate::output::{Report, Table, joined, optional, printable};
+use crate::consequences::{self, Consequence, Loss};
+use crate::output::{OutputFormat, Report, Table, joined, optional, print, printable};
 
 pub(super) const STILL_WRITTEN: &str = "the future standby cluster has accepted more records since the check, so nothing was \
      changed: stop its producers, and run the command again";
@@ -57,6 +59,53 @@ impl Outcome<'_> {
             .iter()
             .flat_map(|topic| topic.set_aside.iter().map(|it| (&topic.name, it)))
             .collect()
+    }
+
+    pub(super) fn print(&self, format: OutputFormat) -> Result<()> {
+        consequences::record(self.consequences());
+        print(self, format)
+    }
+
+    /// Sums up what the table shows.
+    pub(super) fn consequences(&self) -> Vec<Consequence> {
+        let topics = &self.receipt.topics;
+        let mut all = Vec::new();
+        if self.action == Action::Force {
+            let message = "an unknown number of records that only the source has are given up";
+            all.push(Loss::Records.of(None, message.to_owned()));
+        }
+        let ranges = topics
+            .iter()
+            .flat_map(|it| it.set_aside.iter().chain(&it.trimmed));
+        let count: u64 = ranges.map(|it| it.end.abs_diff(it.start)).sum();
+        if count > 0 {
+            let message = format!(
+                "this takes {} out of their topics",
+                consequences::records(Some(count))
+            );
+            all.push(Loss::Records.of(Some(count), message));
+        }
+        let deleted: Vec<_> = topics
+            .iter()
+            .filter(|it| it.kept.is_some())
+            .map(|it| &it.name)
+            .collect();
+        if !deleted.is_empty() {
+            let message = format!(
+                "this deletes {} with an unknown number of records",
+                listed(deleted)
+            );
+            all.push(Loss::Records.of(None, message));
+        }
+        let removals = match self.action {
+            Action::Accept => &self.receipt.changes,
+            _ => &self.receipt.removals,
+        };
+        if !removals.is_empty() {
+            let message = format!("this removes or replaces: {}", listed(removals));
+            all.push(Loss::Metadata.of_exactly(removals.len(), message));
+        }
+        all
     }
 
     fn headline(&self) -> String {

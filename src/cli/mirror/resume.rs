@@ -6,7 +6,6 @@ use ottla_client::mirror::Order;
 use super::receipt::{Action, Outcome};
 use super::{Named, find, send};
 use crate::dry_run::DryRun;
-use crate::output::print;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -71,5 +70,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             .await?
             .confirm("Follow the source as it is now?")?;
     }
-    print(&accept(dry_run.is_on).await?, mirror.reporting.format())
+    accept(dry_run.is_on)
+        .await?
+        .print(mirror.reporting.format())
 }

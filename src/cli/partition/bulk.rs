@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use super::elect::Options;
 use crate::broker::assignments;
+use crate::consequences::{self, Loss};
 use crate::output::{Report, Table, optional, print};
 use crate::problems::Reported;
 use crate::{confirm, replica_logs, say};
@@ -110,10 +111,11 @@ pub(super) async fn run(options: &Options, kind: Kind) -> Result<()> {
             .iter()
             .map(|it| format!("{}-{}", it.topic, it.partition))
             .collect();
-        say(&format!(
-            "warning: an unclean election loses the records that only unavailable replicas have: {}",
+        let message = format!(
+            "an unclean election loses the records that only unavailable replicas have: {}",
             listed(&names)
-        ));
+        );
+        consequences::announce([Loss::Records.of(None, message)]);
         if !options.yes && !options.dry_run.is_on {
             confirm::ask("Elect leaders for these partitions?", "nothing was elected")?;
         }

@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use super::bulk::{self, Kind};
 use super::losses;
+use crate::consequences::{self, Loss};
 use crate::dry_run::DryRun;
 use crate::leaderless::{self, Leaderless};
 use crate::output::{Report, Table, joined, optional, print, printable};
@@ -149,6 +150,9 @@ async fn elect_all(
             "{} with broker {replica} as its leader: {losses}",
             one.name()
         ));
+        if !one.losses.is_empty() {
+            consequences::record([Loss::Records.of(None, format!("{}: {losses}", one.name()))]);
+        }
     }
     if options.dry_run.is_on {
         options.dry_run.note_unvalidated();

@@ -20,8 +20,8 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use tokio::sync::mpsc;
 
 use super::decoder::{Decoded, Decoder, Decoding, Format};
-use crate::input_file::MIB_MAX;
 
+const LINE_MIB_MAX: u64 = 256;
 /// The maximum number of lines in one chunk.
 const CHUNK_LINES_MAX: usize = 4096;
 const CHUNK_SIZE_MAX: usize = 256 * 1024;
@@ -216,11 +216,11 @@ fn records<R: Read>(
     let mut is_first = true;
     loop {
         let mut line = Vec::new();
-        let mut limited = input.by_ref().take(MIB_MAX << 20);
+        let mut limited = input.by_ref().take(LINE_MIB_MAX << 20);
         let read = limited.read_until(delimiter, &mut line)?;
         if limited.limit() == 0 {
             bail!(
-                "a line is too large for a record: the limit is {MIB_MAX} MiB. Put each record on \
+                "a line is too large for a record: the limit is {LINE_MIB_MAX} MiB. Put each record on \
                  a line of its own (`jq -c '.[]'` splits a JSON array), or name the delimiter with \
                  -D"
             );

@@ -2,6 +2,7 @@
 //!
 //! - A keyed record goes where the Java client would send it, to `murmur2(key) mod partitions`. A
 //!   topic that both clients write therefore keeps every key in one partition.
+//! - librdkafka, and with it the clients for Python and .NET, use `crc32(key)` instead.
 //! - Records without a key go to one partition until its batch is full (KIP-480), because a few
 //!   large batches are more efficient than many small ones.
 //! - The choice depends only on the key, the partition count and the random numbers passed in.
@@ -12,6 +13,8 @@ pub(crate) enum Partitioner {
     /// Hash the key as the Java client does; records without a key are treated as with `sticky`
     #[default]
     Murmur2,
+    /// Hash the key as librdkafka does; records without a key are treated as with `sticky`
+    Crc32,
     /// A random partition for every record
     Random,
     /// Use one partition until a batch is full, ignoring keys
@@ -42,8 +45,9 @@ impl Chooser {
     pub(crate) fn choose(&mut self, key: Option<&[u8]>, random: u32) -> u32 {
         match (self.partitioner, key) {
             (Partitioner::Murmur2, Some(key)) => partition_of_key(key, self.partition_count),
+            (Partitioner::Crc32, Some(key @ [_, ..])) => crc32_partition(key, self.partition_count),
             (Partitioner::Random, _) => random % self.partition_count,
-            (Partitioner::Murmur2, None) | (Partitioner::Sticky, _) => {
+            (Partitioner::Murmur2 | Partitioner::Crc32 | Partitioner::Sticky, _) => {
                 *self.sticky.get_or_insert(random % self.partition_count)
             }
         }
@@ -71,6 +75,11 @@ impl Chooser {
 pub fn partition_of_key(key: &[u8], partition_count: u32) -> u32 {
     // The Java client clears the sign bit ("toPositive") instead of taking an absolute value.
     (murmur2(key) & 0x7fff_ffff) % partition_count
+}
+
+/// The partition that librdkafka chooses for a key that is not empty.
+pub(crate) fn crc32_partition(key: &[u8], partition_count: u32) -> u32 {
+    crc32fast::hash(key) % partition_count
 }
 
 /// `MurmurHash2`, 32 bit, with the seed that Kafka's clients agreed on.

@@ -17,7 +17,9 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::summary::Summary;
-use super::{COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY, how_to_remove, partitions_of};
+use super::{
+    COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY, how_to_remove, partitions_of, retries,
+};
 use crate::cluster::upgrade::supports;
 use crate::configs::{self, Change, Entry, Kind};
 use crate::group::share::{self, BOOKMARK_SUFFIX, Start};
@@ -110,6 +112,11 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let plan = Plan::make(&mut client, &options).await?;
     plan.submit(&mut client, &options, true).await?;
+    let topics = plan
+        .topics
+        .iter()
+        .map(|it| (&it.name, it.action != Action::Create));
+    retries::review_planned(&mut client, &options.queue, &plan.settings, topics).await;
     let exceeds_old_limits =
         options.lock > Some(Duration::from_mins(1)) || options.max_deliveries > Some(10);
     if exceeds_old_limits && !supports(&mut client, Feature::ShareTurns).await? {

@@ -20,7 +20,7 @@ use crate::dry_run::DryRun;
 use crate::group::delete::delete_if_present;
 use crate::group::{self, share};
 use crate::output::{Report, Table, print};
-use crate::{Reporting, access, confirm, say, topic};
+use crate::{Reporting, access, confirm, consequences, say, topic};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -89,6 +89,10 @@ pub(super) async fn run(options: Options) -> Result<()> {
             deletion.topics.join(", ")
         );
     }
+    consequences::announce(group::delete::consequence(&client, &[queue.to_owned()]).await);
+    if deletion.with_topics {
+        consequences::announce(topic::extent::of_deletion(&client, &deletion.topics).await);
+    }
     if !deletion.dry_run {
         if !options.yes {
             confirm::deletion_of(&subject)?;
@@ -139,6 +143,10 @@ impl Deletion<'_> {
     ) -> Result<()> {
         const WAY_OUT: &str = "so nothing was deleted: leave out --with-topics";
         for topic in &self.topics {
+            ensure!(
+                !topic::is_internal(topic),
+                "topic {topic} is internal, {WAY_OUT}"
+            );
             ensure!(
                 !protected.contains(topic),
                 "topic {topic} has delete.protection=true, {WAY_OUT}"

@@ -53,6 +53,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         description.summary.problems.insert(problem);
     }
     description.summary.warn();
+    super::retries::review(&mut client, queue).await;
     access::note_hidden(&mut client, "topics").await;
     print(&description, options.reporting.format())
 }

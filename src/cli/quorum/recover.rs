@@ -12,6 +12,7 @@ pub use ottla_client::offline::recovery::{
     TopicPartitions, UnknownLogs,
 };
 
+use crate::consequences::{self, Loss};
 use crate::node::Start;
 use crate::output::{OutputFormat, print};
 use crate::{Server, confirm, say};
@@ -81,6 +82,14 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
         adopts_all: options.adopt_all,
         keeps_records: options.keep_records,
     })?;
+    let message =
+        "this gives up an unknown number of changes to the metadata that only other nodes have";
+    consequences::record(
+        report
+            .plan
+            .iter()
+            .map(|_| Loss::Metadata.of(None, message.to_owned())),
+    );
     if !options.dry_run {
         if !options.yes {
             let mut findings = Vec::new();

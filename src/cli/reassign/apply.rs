@@ -15,7 +15,8 @@ use super::plan_file::{PlanFile, Target};
 use super::polling::Polling;
 use super::release::{Finished, is_any_throttled, release};
 use super::status::Status;
-use super::{auto, check, directories, flaws, throttle, verify, weakening};
+use super::{auto, check, directories, drops, flaws, throttle, verify, weakening};
+use crate::confirm::Consent;
 use crate::dry_run::DryRun;
 use crate::output::print;
 use crate::{Reporting, say, value};
@@ -30,6 +31,8 @@ pub(crate) struct Options {
     moving: Moving,
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -78,6 +81,10 @@ pub(super) async fn run(options: Options) -> Result<()> {
         bail!("{failed} of {all} partitions were refused, so nothing was changed");
     }
     auto::warn_of_undoing(&mut client, &layout, &targets).await?;
+    let consequences = drops::consequences(&layout, &targets, moving.force);
+    options
+        .consent
+        .obtain(consequences, options.dry_run.is_on)?;
     if options.dry_run.is_on {
         let mut outcomes = verify::outcomes(&mut client, &targets, refusals).await?;
         for one in &mut outcomes.partitions {

@@ -10,7 +10,36 @@ use ottla_platform::collect::CollectTree as _;
 use super::apply::Moving;
 use super::layout::Layout;
 use super::moves::Refusal;
-use super::plan;
+use super::plan_file::Target;
+use super::{drops, plan};
+use crate::consequences::Consequence;
+
+async fn planned(
+    client: &mut Client,
+    topics: &[String],
+    factor: u16,
+    moving: &Moving,
+) -> Result<(Layout, Vec<Target>)> {
+    let mut layout = Layout::query(client, topics).await?;
+    for broker in layout.brokers.values_mut() {
+        broker.is_lost |= moving.force && broker.is_fenced;
+    }
+    let targets = plan::targets(&layout, &BTreeSet::new(), Some(factor), Extent::Needed)?;
+    Ok((layout, targets))
+}
+
+/// What [`with_factor`] would destroy. If there is no plan, it reports why, and changes nothing.
+pub(crate) async fn dropped_by_factor(
+    client: &mut Client,
+    topics: &[String],
+    factor: u16,
+    moving: &Moving,
+) -> Vec<Consequence> {
+    match planned(client, topics, factor, moving).await {
+        Ok((layout, targets)) => drops::consequences(&layout, &targets, moving.force),
+        Err(_) => Vec::new(),
+    }
+}
 
 /// Changes each partition of the topics to `factor` replicas, or with `dry_run` only checks that
 /// this is possible. Returns each topic's status and its first refusal, if any.
@@ -21,17 +50,10 @@ pub(crate) async fn with_factor(
     moving: &Moving,
     dry_run: bool,
 ) -> Result<BTreeMap<String, (&'static str, Refusal)>> {
-    let mut layout = Layout::query(client, topics).await?;
-    for broker in layout.brokers.values_mut() {
-        broker.is_lost |= moving.force && broker.is_fenced;
-    }
-    let mut targets = plan::targets(&layout, &BTreeSet::new(), Some(factor), Extent::Needed)?;
+    let (layout, mut targets) = planned(client, topics, factor, moving).await?;
     // Also throttle and wait for the partitions that are already moving, because this may be a
     // repeated run of the command.
-    let planned: BTreeSet<_> = targets
-        .iter()
-        .map(super::plan_file::Target::name)
-        .collect_tree();
+    let planned: BTreeSet<_> = targets.iter().map(Target::name).collect_tree();
     let ongoing = layout
         .partitions
         .iter()

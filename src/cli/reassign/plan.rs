@@ -12,10 +12,10 @@ use serde::Serialize;
 use super::layout::{Layout, Located};
 use super::moves::{self, Name};
 use super::plan_file::{PlanFile, Target};
-use super::{check, flaws, weakening};
+use super::{check, drops, flaws, weakening};
 use crate::output::{Report, Table, joined, print};
 use crate::value::{self, bytes, cell_bytes};
-use crate::{Reporting, say};
+use crate::{Reporting, consequences, say};
 
 /// The rate in bytes per second that the time estimate assumes without a throttle. It is about the
 /// throughput of a gigabit link.
@@ -128,6 +128,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     for warning in &plan.warnings {
         say(&format!("warning: {warning}"));
     }
+    consequences::announce(drops::consequences(&layout, &targets, false));
     let file = |targets| PlanFile::new(Some(layout.cluster_id.clone()), targets);
     if let Some(path) = &options.back {
         let current = layout

@@ -1,18 +1,16 @@
 //! Plans in files: the JSON of `kafka-reassign-partitions.sh`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::moves::Name;
-use crate::input_file::{self, whole, wholes};
+use crate::input_file::{self, WithUnknownKeys, whole, wholes};
 use crate::output::{Stdout, classify};
 use crate::say;
 
@@ -20,6 +18,8 @@ use crate::say;
 const PROPOSED: &str = "Proposed partition reassignment configuration";
 /// The only version that there is.
 const VERSION: i32 = 1;
+/// Each partition of a plan takes up to a kilobyte while it is checked and reported.
+const PARTITIONS_MAX: usize = 200_000;
 /// The value that leaves the choice of directory to the broker.
 const ANY: &str = "any";
 
@@ -32,8 +32,6 @@ pub(super) struct PlanFile {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster_id: Option<String>,
     partitions: Vec<Target>,
-    #[serde(flatten)]
-    unknown: BTreeMap<String, Value>,
 }
 
 /// The target placement of one partition.
@@ -47,9 +45,7 @@ pub(super) struct Target {
     pub(super) replicas: Vec<i32>,
     /// The directory of each replica on its broker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    log_dirs: Vec<String>,
-    #[serde(flatten)]
-    unknown: BTreeMap<String, Value>,
+    log_dirs: Vec<Box<str>>,
 }
 
 const fn version() -> i32 {
@@ -63,7 +59,6 @@ impl Target {
             partition,
             replicas,
             log_dirs: Vec::new(),
-            unknown: BTreeMap::new(),
         }
     }
 
@@ -74,7 +69,7 @@ impl Target {
     /// The brokers for which the plan names a directory, each with that path.
     pub(super) fn directories(&self) -> impl Iterator<Item = (i32, &str)> {
         let replicas = self.replicas.iter().copied();
-        let chosen = replicas.zip(self.log_dirs.iter().map(String::as_str));
+        let chosen = replicas.zip(self.log_dirs.iter().map(AsRef::as_ref));
         chosen.filter(|(_, path)| *path != ANY)
     }
 }
@@ -85,7 +80,6 @@ impl PlanFile {
             version: VERSION,
             cluster_id,
             partitions,
-            unknown: BTreeMap::new(),
         }
     }
 
@@ -104,9 +98,9 @@ impl PlanFile {
         let name = path.display();
         let bytes =
             input_file::read(path).with_context(|| format!("cannot read the plan {name}"))?;
-        let plan = Self::parse(&bytes)
+        let (plan, unknown) = Self::parse(&bytes)
             .with_context(|| format!("{name} is not a valid reassignment plan"))?;
-        let unknown = plan.unknown_keys();
+        // Kafka's tool ignores such keys, so they are not an error.
         if !unknown.is_empty() {
             say(&format!(
                 "warning: unknown keys in {name} are ignored: {}. A plan has version, cluster_id \
@@ -117,18 +111,16 @@ impl PlanFile {
         Ok(plan)
     }
 
-    /// Kafka's tool ignores such keys, so they are not an error.
-    fn unknown_keys(&self) -> Vec<String> {
-        let of_targets = self.partitions.iter().flat_map(|it| it.unknown.keys());
-        let keys: BTreeSet<_> = of_targets.chain(self.unknown.keys()).collect_tree();
-        keys.into_iter().cloned().collect()
-    }
-
-    fn parse(bytes: &[u8]) -> Result<Self> {
+    /// Also returns the unknown keys.
+    fn parse(bytes: &[u8]) -> Result<(Self, BTreeSet<String>)> {
         // A byte-order mark selects UTF-16, which some editors and shells write.
         let (text, _, _) = encoding_rs::UTF_8.decode(bytes);
         let text = text.split_once(PROPOSED).map_or(&*text, |(_, plan)| plan);
-        let plan: Self = input_file::json(text)?;
+        let WithUnknownKeys::<Self>(plan, unknown) = input_file::json(text)?;
+        ensure!(
+            plan.partitions.len() <= PARTITIONS_MAX,
+            "it has more than {PARTITIONS_MAX} partitions: split it"
+        );
         ensure!(
             plan.version == VERSION,
             "its version is {}, and only {VERSION} is supported",
@@ -148,7 +140,7 @@ impl PlanFile {
                 "it has {dirs} log_dirs for the {replicas} replicas of {topic}-{partition}"
             );
         }
-        Ok(plan)
+        Ok((plan, unknown))
     }
 
     pub(super) fn print(&self) -> Result<()> {
@@ -228,17 +220,19 @@ mod tests {
         let whole_output = format!(
             "Current partition replica assignment\r\n{{\"version\":1,\"partitions\":[]}}\r\n\r\n{PROPOSED}\r\n{bare}\r\n"
         );
-        assert_eq!(PlanFile::parse(bare.as_bytes()).unwrap(), plan());
+        assert_eq!(PlanFile::parse(bare.as_bytes()).unwrap().0, plan());
         assert_eq!(
-            PlanFile::parse(format!("\u{feff}{bare}\n").as_bytes()).unwrap(),
+            PlanFile::parse(format!("\u{feff}{bare}\n").as_bytes())
+                .unwrap()
+                .0,
             plan()
         );
-        assert_eq!(PlanFile::parse(whole_output.as_bytes()).unwrap(), plan());
-        let read = PlanFile::parse(with_dirs.as_bytes()).unwrap();
+        assert_eq!(PlanFile::parse(whole_output.as_bytes()).unwrap().0, plan());
+        let read = PlanFile::parse(with_dirs.as_bytes()).unwrap().0;
         assert_eq!(read.partitions[0].replicas, [2, 1]);
         assert_eq!(read.partitions[0].directories().next(), None);
         let chosen = with_dirs.replacen("any", "/data/1", 1);
-        let read = PlanFile::parse(chosen.as_bytes()).unwrap();
+        let read = PlanFile::parse(chosen.as_bytes()).unwrap().0;
         let chosen: Vec<_> = read.partitions[0].directories().collect();
         assert_eq!(chosen, [(2, "/data/1")]);
     }
@@ -259,7 +253,7 @@ mod tests {
     fn misspelt_keys_and_an_empty_file_are_named() {
         let text = br#"{"clusterid":"c","partitions":[{"topic":"a","partition":0,"replicas":[1],"logdirs":["/d"]}]}"#;
         assert_eq!(
-            PlanFile::parse(text).unwrap().unknown_keys(),
+            Vec::from_iter(PlanFile::parse(text).unwrap().1),
             ["clusterid", "logdirs"]
         );
         for text in ["", " \n# later\n"] {
@@ -273,8 +267,8 @@ mod tests {
         let text = br#"{"partitions":[ # Bob's
             /* " # */ {"topic":"a","partition":0,"replicas":[1],"log_dirs":["/d\" #1//\\"]}]} # c"#;
         assert_eq!(
-            PlanFile::parse(text).unwrap().partitions[0].log_dirs,
-            ["/d\" #1//\\"]
+            PlanFile::parse(text).unwrap().0.partitions[0].log_dirs,
+            ["/d\" #1//\\".into()]
         );
     }
 
@@ -290,7 +284,7 @@ mod tests {
     fn a_plan_may_have_comments_and_quoted_numbers() {
         let text = "```json\n# Monday\n{\"version\":\"1\", // always\n\"partitions\":[/* one \
             */{\"topic\":\"orders\",\"partition\":3.0,\"replicas\":[\"2\",1,]},]}\n```";
-        assert_eq!(PlanFile::parse(text.as_bytes()).unwrap(), plan());
+        assert_eq!(PlanFile::parse(text.as_bytes()).unwrap().0, plan());
         for (right, wrong) in [
             ("3.0", "3.5"),
             ("\"2\",", "2 "),

@@ -8,6 +8,7 @@ use ottla_client::Client;
 use ottla_client::remote::{SWEEP, SWEEP_AND_RESUME, SWEEP_DRY_RUN, SweepReport};
 
 use super::{calls, problems};
+use crate::consequences::{self, Loss};
 use crate::output::{Report, counted, joined, print, printable};
 use crate::value::bytes;
 use crate::{Reporting, confirm, say, value};
@@ -46,6 +47,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         SWEEP
     };
     let report = sweep(&mut client, action, options.within).await?;
+    if report.deleted_objects > 0 {
+        consequences::record([Loss::Copies.of(Some(report.deleted_objects), summary(&report))]);
+    }
     print(&report, options.reporting.format())?;
     let refusal = (report.refused_objects > 0).then(|| {
         format!(

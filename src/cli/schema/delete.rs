@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::Common;
 use crate::confirm;
+use crate::consequences::{self, Loss, amount};
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, joined};
 use crate::registry::{Refusal, UNEXPECTED, Version, segment};
@@ -65,12 +66,22 @@ pub(super) async fn run(options: Options) -> Result<()> {
     } else {
         ""
     };
+    // A permanent deletion also removes the soft-deleted versions.
+    let versions = if version.is_some() { "" } else { "/versions" };
+    let found = registry
+        .get(&format!("{target}{versions}?deleted={}", options.permanent))
+        .await;
+    let count = found
+        .as_ref()
+        .ok()
+        .map(|it| it.as_array().map_or(1, Vec::len) as u64);
+    let message = format!(
+        "this deletes {} of subject {subject}{how}",
+        amount(count, "version")
+    );
+    consequences::announce([Loss::Schemas.of(count, message)]);
     if options.dry_run.is_on {
-        // A permanent deletion also removes the soft-deleted versions.
-        let versions = if version.is_some() { "" } else { "/versions" };
-        registry
-            .get(&format!("{target}{versions}?deleted={}", options.permanent))
-            .await?;
+        found?;
         let change = format!("delete {what} of subject {subject}{how}");
         return options
             .dry_run

@@ -9,10 +9,13 @@ use ottla_wire::messages::incremental_alter_configs::{
 };
 
 use super::Outcomes;
+use super::expiry::{self, Edit, Level, Operation};
 use super::grow::grow;
 use super::settings::{Setting, TOPIC_RESOURCE, described};
 use crate::configs::{self, Kind};
-use crate::reassign::{Moving, with_factor};
+use crate::confirm::Consent;
+use crate::consequences::Consequence;
+use crate::reassign::{Moving, dropped_by_factor, with_factor};
 use crate::value::KeyValue;
 use crate::{Reporting, say};
 
@@ -60,15 +63,8 @@ pub(super) struct Edits {
     /// Check whether the command would succeed, without changing anything
     #[arg(long)]
     pub(super) dry_run: bool,
-}
-
-/// Kafka's codes for the operations on a setting.
-#[derive(Clone, Copy)]
-enum Operation {
-    Set = 0,
-    Delete = 1,
-    Append = 2,
-    Subtract = 3,
+    #[command(flatten)]
+    pub(super) consent: Consent,
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
@@ -90,7 +86,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         let mut moving = options.moving.clone();
         moving.changes_minimum = changes
             .iter()
-            .any(|change| change.name == "min.insync.replicas");
+            .any(|change| change.key == "min.insync.replicas");
         for (topic, (_, refusal)) in
             with_factor(&mut client, &edits.topics, factor, &moving, true).await?
         {
@@ -99,6 +95,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
             }
         }
     }
+    let mut consequences = edits.consequences(&client).await;
+    if let Some(factor) = options.replication_factor {
+        let moving = &options.moving;
+        consequences.extend(dropped_by_factor(&mut client, &edits.topics, factor, moving).await);
+    }
+    edits.consent.obtain(consequences, edits.dry_run)?;
     if !changes.is_empty() {
         alter_configs(&mut client, edits, &mut outcomes).await?;
     }
@@ -131,7 +133,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
 }
 
 impl Edits {
-    fn changes(&self) -> Vec<AlterableConfig<'_>> {
+    fn changes(&self) -> Vec<Edit<'_>> {
         let pairs = [
             (Operation::Set, &self.set),
             (Operation::Append, &self.append),
@@ -140,13 +142,23 @@ impl Edits {
         let mut changes = Vec::new();
         for (operation, settings) in pairs {
             for KeyValue { key, value } in settings {
-                changes.push(change(operation, key, Some(value)));
+                changes.push(Edit {
+                    operation,
+                    key,
+                    value: Some(value),
+                });
             }
         }
         for key in &self.delete {
-            changes.push(change(Operation::Delete, key, None));
+            changes.push(Edit::new(key, None));
         }
         changes
+    }
+
+    /// Also points out the values that may be mistakes, so that the user sees them before any question.
+    pub(super) async fn consequences(&self, client: &Client) -> Vec<Consequence> {
+        configs::review(&self.set);
+        expiry::consequences(client, Level::Topic, &self.topics, &self.changes()).await
     }
 
     fn done(&self, action: &'static str) -> &'static str {
@@ -154,11 +166,11 @@ impl Edits {
     }
 }
 
-fn change<'a>(operation: Operation, key: &'a str, value: Option<&'a str>) -> AlterableConfig<'a> {
+fn on_the_wire<'a>(edit: &Edit<'a>) -> AlterableConfig<'a> {
     AlterableConfig {
-        name: key.into(),
-        config_operation: operation as i8,
-        value: value.map(Into::into),
+        name: edit.key.into(),
+        config_operation: edit.operation as i8,
+        value: edit.value.map(Into::into),
     }
 }
 
@@ -218,7 +230,7 @@ pub(super) async fn alter_configs(
         request.resources.push(AlterConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: name.as_str().into(),
-            configs: changes.clone(),
+            configs: changes.iter().map(on_the_wire).collect(),
         });
     }
     let answer = client.call_any(&request).await?;
@@ -232,6 +244,5 @@ pub(super) async fn alter_configs(
             outcomes.done(name, edits.done("changed"));
         }
     }
-    configs::review(&edits.set);
     Ok(())
 }

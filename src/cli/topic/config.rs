@@ -11,6 +11,7 @@ use super::Outcomes;
 use super::alter::{Edits, alter_configs};
 use crate::Reporting;
 use crate::configs::{self, Entry, Kind};
+use crate::confirm::Consent;
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, optional, print, printable};
 use crate::value::KeyValue;
@@ -42,6 +43,8 @@ pub(crate) enum Command {
         settings: Vec<KeyValue>,
         #[command(flatten)]
         dry_run: DryRun,
+        #[command(flatten)]
+        consent: Consent,
     },
     /// Return settings of a topic to their defaults
     Unset {
@@ -52,6 +55,8 @@ pub(crate) enum Command {
         keys: Vec<String>,
         #[command(flatten)]
         dry_run: DryRun,
+        #[command(flatten)]
+        consent: Consent,
     },
 }
 
@@ -85,12 +90,14 @@ pub(super) async fn run(command: Command) -> Result<()> {
             subject,
             settings,
             dry_run,
-        } => change(subject, settings, Vec::new(), dry_run).await,
+            consent,
+        } => change(subject, settings, Vec::new(), dry_run, consent).await,
         Command::Unset {
             subject,
             keys,
             dry_run,
-        } => change(subject, Vec::new(), keys, dry_run).await,
+            consent,
+        } => change(subject, Vec::new(), keys, dry_run, consent).await,
     }
 }
 
@@ -119,6 +126,7 @@ async fn change(
     set: Vec<KeyValue>,
     delete: Vec<String>,
     dry_run: DryRun,
+    consent: Consent,
 ) -> Result<()> {
     let edits = Edits {
         topics: vec![topic],
@@ -127,8 +135,10 @@ async fn change(
         dry_run: dry_run.is_on,
         ..Edits::default()
     };
+    let mut client = reporting.connect.client()?;
+    consent.obtain(edits.consequences(&client).await, dry_run.is_on)?;
     let mut outcomes = Outcomes::default();
-    alter_configs(&mut reporting.connect.client()?, &edits, &mut outcomes).await?;
+    alter_configs(&mut client, &edits, &mut outcomes).await?;
     outcomes.finish(reporting.format(), "changed")
 }
 

@@ -2,23 +2,33 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use ottla_client::{Client, ClientError, Topics};
 use ottla_config::share::TAKES_DEAD_LETTERS;
 use ottla_config::topic_keys::DELETE_PROTECTION;
+use ottla_metadata::{GROUP_TOPIC, TRANSACTION_TOPIC};
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 
 use super::selection::{Internal, NoMatch, matching};
-use super::{Outcomes, deleted};
+use super::{Outcomes, deleted, extent};
 use crate::configs::{self, Kind};
+use crate::consequences::Loss;
 use crate::dry_run::DryRun;
 use crate::queue::NEEDED_BY_QUEUES;
-use crate::{Reporting, confirm, mirror, say};
+use crate::{Reporting, confirm, consequences, mirror, say};
+
+/// The topics of the coordinators, each with what it holds. Only Apache Kafka has the last one.
+const INTERNAL: [(&str, &str); 3] = [
+    (GROUP_TOPIC, "every group and queue with its offsets"),
+    (TRANSACTION_TOPIC, "the state of every transaction"),
+    ("__share_group_state", "the progress of every queue"),
+];
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
 pub(crate) struct Options {
     /// The topics to delete
     #[arg(required = true, value_name = "TOPIC")]
@@ -29,6 +39,9 @@ pub(crate) struct Options {
     /// Do not fail if a topic does not exist
     #[arg(long)]
     if_exists: bool,
+    /// Allow the deletion of an internal topic, which removes all groups or transactions for good
+    #[arg(long)]
+    internal: bool,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -54,11 +67,23 @@ pub(super) async fn run(options: Options) -> Result<()> {
     } else {
         options.topics
     };
+    for (name, content) in INTERNAL
+        .iter()
+        .filter(|it| names.iter().any(|name| name == it.0))
+    {
+        let effect =
+            format!("{name} is an internal topic that holds {content}, and cannot be restored");
+        if !options.internal {
+            bail!("nothing was deleted: {effect}; only `ottla topic delete --internal` deletes it");
+        }
+        consequences::announce([Loss::Offsets.of(None, effect)]);
+    }
     if !options.yes && !options.dry_run.is_on {
         // A script without --yes must fail at once, even if the cluster is unreachable.
         confirm::require_terminal()?;
     }
     warn_of_dead_letters(&mut client, &names).await?;
+    consequences::announce(extent::of_deletion(&client, &names).await);
     if options.dry_run.is_on {
         let planned = plan(&mut client, &names, options.if_exists).await?;
         options.dry_run.note_unvalidated();
@@ -87,6 +112,10 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
     }
     outcomes.finish(options.reporting.format(), "deleted")
+}
+
+pub(crate) fn is_internal(topic: &str) -> bool {
+    INTERNAL.iter().any(|(name, _)| *name == topic)
 }
 
 async fn warn_of_dead_letters(client: &mut Client, names: &[String]) -> Result<()> {

@@ -6,6 +6,7 @@ use ottla_wire::messages::purge_topic::PurgeTopicRequest;
 
 use super::Outcomes;
 use super::deleted::{kept, not_kept};
+use crate::consequences::{self, Loss, amount};
 use crate::dry_run::DryRun;
 use crate::{Reporting, confirm};
 
@@ -31,6 +32,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let id = options.id.as_deref();
     let mut found = kept(&mut client, Some(&options.names)).await?;
     found.retain(|kept| id.is_none_or(|id| kept.topic_id == id));
+    consequences::announce(found.iter().map(|kept| {
+        let partitions = amount(kept.partitions.try_into().ok(), "partition");
+        let message = format!(
+            "the deleted topic {}, with {partitions} and an unknown number of records, can then no longer be restored",
+            kept.topic
+        );
+        Loss::Records.of(None, message)
+    }));
     if !options.yes && !options.dry_run.is_on && !found.is_empty() {
         let names: Vec<_> = found.iter().map(|kept| kept.topic.as_str()).collect();
         let question = format!("Purge {}? This cannot be undone.", names.join(", "));

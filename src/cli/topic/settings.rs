@@ -58,10 +58,10 @@ pub(crate) async fn settings(
 }
 
 /// The settings of each topic, or the reason why the broker refuses them.
-pub(super) type Described = BTreeMap<String, Result<Vec<Setting>, String>>;
+pub(crate) type Described = BTreeMap<String, Result<Vec<Setting>, String>>;
 
 /// Asks for all settings of the topics, or for those with these keys.
-pub(super) async fn described(
+pub(crate) async fn described(
     client: &mut Client,
     topics: &[String],
     keys: Option<&[&'static str]>,

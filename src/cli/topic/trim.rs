@@ -15,9 +15,10 @@ use serde::Serialize;
 
 use super::selection::partitions;
 use crate::configs::{self, Kind};
+use crate::consequences::{self, Loss};
 use crate::output::{Report, Table, print};
 use crate::value::moment_ms;
-use crate::{Reporting, confirm, say};
+use crate::{Reporting, confirm, dry_run, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -107,10 +108,18 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut cuts = plan(&mut client, &options).await?;
     let count: i64 = cuts.iter().map(|cut| cut.deleted).sum();
     let mut refusal = None;
+    if count > 0 {
+        let count = Some(count.unsigned_abs());
+        let message = format!(
+            "this deletes {} of {topic} for good",
+            consequences::records(count)
+        );
+        consequences::announce([Loss::Records.of(count, message)]);
+    }
     if count == 0 {
         say(&format!("topic {topic} has no such records to delete"));
     } else if options.dry_run {
-        say("this is a dry run, so nothing was deleted");
+        dry_run::note("this is a dry run, so nothing was deleted");
     } else {
         if !options.yes {
             let question =

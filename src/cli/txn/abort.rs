@@ -18,6 +18,7 @@ use serde::Serialize;
 
 use super::describe::describe;
 use super::hanging::owners;
+use crate::consequences::{self, Loss};
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, print, printable};
 use crate::producer::{self, Producer};
@@ -86,6 +87,14 @@ pub(super) async fn run(options: Options) -> Result<()> {
     print(&outcome, options.reporting.format())
 }
 
+/// The offsets of a transaction are not contiguous, so they do not give its size.
+fn announce_abort(transaction: &str) {
+    let message = format!(
+        "this discards an unknown number of records that the transaction {transaction} has written"
+    );
+    consequences::announce([Loss::Records.of(None, message)]);
+}
+
 fn confirm(question: &str, is_sure: bool) -> Result<()> {
     if is_sure {
         Ok(())
@@ -104,6 +113,7 @@ async fn fence(client: &mut Client, id: &str, options: &Options) -> Result<Outco
     if described.state != "Ongoing" {
         return Ok(outcome("none-open"));
     }
+    announce_abort(id);
     if options.dry_run.is_on {
         return Ok(outcome("would-fence"));
     }
@@ -152,6 +162,7 @@ async fn abort_hanging(
             command_for("txn abort", &id, "")
         );
     }
+    announce_abort(&transaction);
     if options.dry_run.is_on {
         return Ok(Outcome {
             transaction,

@@ -8,11 +8,13 @@ use ottla_client::Client;
 use ottla_metadata::acl::Operation;
 use ottla_security::authorizer::Resource;
 use ottla_security::principal;
+use ottla_telemetry::listing::listed;
 
 use super::{Outcomes, forget, no_such_user, users};
+use crate::consequences::{self, Loss};
 use crate::dry_run::DryRun;
 use crate::output::print;
-use crate::{Reporting, access, acl, confirm, say};
+use crate::{Reporting, access, acl, confirm};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -38,20 +40,42 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if let Some(name) = missing.filter(|_| !options.if_exists) {
         return Err(no_such_user(name));
     }
+    let existing: Vec<_> = options
+        .names
+        .iter()
+        .filter(|name| users.contains_key(*name))
+        .collect();
+    let mut messages = Vec::new();
+    let own = super::own_name(&mut client).await;
+    if own.as_ref().is_some_and(|own| existing.contains(&own)) {
+        messages.push("this deletes your own login".to_owned());
+    }
     if let Ok(Some(names)) = last_administrators(&mut client, &options.names, &users).await {
-        say(&format!(
-            "warning: after the deletion of {names}, no user with a password can manage users and \
+        messages.push(format!(
+            "after the deletion of {names}, no user with a password can manage users and \
              ACLs. The first administrator is not created again: you will need a user in \
              super.users, or --secret-file."
         ));
     }
+    if !existing.is_empty() {
+        let message = format!(
+            "{} can then no longer log in. The ACLs and quotas stay, and apply to any new user of the same name",
+            listed(&existing)
+        );
+        consequences::announce([Loss::Access.of_exactly(existing.len(), message)]);
+    }
+    consequences::announce(
+        messages
+            .into_iter()
+            .map(|it| Loss::Access.of_exactly(1, it)),
+    );
     if !options.yes && !options.dry_run.is_on {
         confirm::deletion_of(&options.names.join(", "))?;
     }
     let mut outcomes = Outcomes::default();
     // Delete the calling user last, because that closes this connection.
     let mut names: Vec<_> = options.names.iter().collect();
-    names.sort_by_key(|name| client.user() == Some(name.as_str()));
+    names.sort_by_key(|name| own.as_ref() == Some(*name));
     for name in names {
         let hashes = users.remove(name);
         let status = options.dry_run.status("deleted", "would-delete");

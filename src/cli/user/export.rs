@@ -6,6 +6,8 @@ use anyhow::Result;
 use ottla_client::mirror::Order;
 use serde::Serialize;
 
+use crate::confirm::Consent;
+use crate::consequences::Loss;
 use crate::dry_run::DryRun;
 use crate::mirror::site;
 use crate::output::{Report, print, printable};
@@ -19,6 +21,8 @@ pub(crate) struct AllowOptions {
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     reporting: Reporting,
 }
 
@@ -26,6 +30,8 @@ pub(crate) struct AllowOptions {
 pub(crate) struct DenyOptions {
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     reporting: Reporting,
 }
@@ -43,18 +49,38 @@ fn one_principal(text: &str) -> Result<String, &'static str> {
 }
 
 pub(super) async fn allow(options: AllowOptions) -> Result<()> {
-    set(Some(options.principal), options.dry_run, &options.reporting).await
+    set(
+        Some(options.principal),
+        options.dry_run,
+        options.consent,
+        &options.reporting,
+    )
+    .await
 }
 
 pub(super) async fn deny(options: DenyOptions) -> Result<()> {
-    set(None, options.dry_run, &options.reporting).await
+    set(None, options.dry_run, options.consent, &options.reporting).await
 }
 
-async fn set(export: Option<String>, dry_run: DryRun, reporting: &Reporting) -> Result<()> {
+async fn set(
+    export: Option<String>,
+    dry_run: DryRun,
+    consent: Consent,
+    reporting: &Reporting,
+) -> Result<()> {
     let mut client = reporting.connect.client()?;
     // If the cluster does not support the export, this call gives a clearer error than the order
     // would.
-    site::inventory(&mut client).await?;
+    let former = site::inventory(&mut client).await?.user_export;
+    let loss = former
+        .filter(|it| Some(it) != export.as_ref())
+        .map(|former| {
+            let message = format!(
+                "{former} can then no longer copy the users, so its standby stops following them"
+            );
+            Loss::Access.of_exactly(1, message)
+        });
+    consent.obtain(Vec::from_iter(loss), dry_run.is_on)?;
     if dry_run.is_on {
         let change = format!(
             "let {} export the users with their credentials",

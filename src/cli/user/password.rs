@@ -9,17 +9,19 @@ use ottla_config::Secret;
 use ottla_config::sasl::Mechanism;
 use ottla_metadata::credential::ScramHash;
 use ottla_security::files::{has_stray_space, read_secret};
-use ottla_security::nonce;
 use ottla_security::scram::{ITERATIONS, SaltedPassword};
+use ottla_security::{nonce, principal};
 use ottla_wire::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, ScramCredentialUpsertion,
 };
 
 use super::{Outcomes, alter, forget, no_such_user, users};
-use crate::Reporting;
+use crate::confirm::Consent;
+use crate::consequences::Loss;
 use crate::credentials::prompt;
 use crate::dry_run::DryRun;
 use crate::output::print;
+use crate::{Reporting, say};
 
 /// More than this on the standard input is a mistake, not a password.
 const INPUT_BYTES_MAX: usize = 64 << 10;
@@ -34,7 +36,15 @@ pub(crate) struct CreateOptions {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct NewPassword {
+pub(crate) struct ChangeOptions {
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    new: NewPassword,
+}
+
+#[derive(Debug, clap::Args)]
+struct NewPassword {
     /// The user's name
     name: String,
     /// A file with the new password [default: standard input, or a prompt]
@@ -66,14 +76,41 @@ pub(super) async fn create(CreateOptions { if_not_exists, new }: CreateOptions) 
         }
         bail!("the user {name} already exists; `ottla user passwd` changes its password");
     }
+    if let Some(doubt) = doubt_about(name) {
+        say(&format!("warning: {doubt}"));
+    }
     new.apply(&mut client, &[]).await?;
     new.report(new.dry_run.status("created", "would-create"))
 }
 
-pub(super) async fn change(new: NewPassword) -> Result<()> {
+/// Why a user of this name may be unable to log in.
+fn doubt_about(name: &str) -> Option<String> {
+    if name.trim() != name {
+        Some(format!(
+            "the spaces of {name:?} are part of the name, and a login must have them too"
+        ))
+    } else if let Some(plain) = principal::user_name(name) {
+        Some(format!(
+            "User: is part of this name, so the user cannot log in as {plain}, nor sign in to the console"
+        ))
+    } else {
+        name.contains(':').then(|| {
+            format!(
+                "{name} cannot sign in to the console or over HTTP, because the name has a colon"
+            )
+        })
+    }
+}
+
+pub(super) async fn change(ChangeOptions { consent, new }: ChangeOptions) -> Result<()> {
     let mut client = new.reporting.connect.client()?;
     let old = users(&mut client).await?.remove(&new.name);
     let old = old.ok_or_else(|| no_such_user(&new.name))?;
+    let message = format!(
+        "clients that use the present password of {} can then no longer log in",
+        new.name
+    );
+    consent.obtain(vec![Loss::Access.of_exactly(1, message)], new.dry_run.is_on)?;
     new.apply(&mut client, &old).await?;
     new.report(new.dry_run.status("changed", "would-change"))
 }
@@ -137,7 +174,7 @@ impl NewPassword {
             );
         }
         if has_stray_space(&password) {
-            crate::say(
+            say(
                 "warning: the new password has leading or trailing spaces, or a second line, which count as part of it",
             );
         }

@@ -49,6 +49,19 @@ fn the_page_is_current() {
     page.assert_current();
 }
 
+/// Kafka refuses to create a topic with a setting that it does not know.
+#[test]
+fn the_file_for_mirrormaker_excludes_every_setting_that_kafka_does_not_know() {
+    let page = super::read("docs/works-with.md").replace("\\\n  ", "");
+    let list = page
+        .lines()
+        .find_map(|line| line.strip_prefix("config.properties.exclude="));
+    let excluded: Vec<_> = list.unwrap().split(',').collect();
+    for topic in TOPIC_KEYS.iter().filter(|it| it.key.is_unknown_to_kafka) {
+        assert!(excluded.contains(&topic.key.name), "{}", topic.key.name);
+    }
+}
+
 #[test]
 #[should_panic(expected = "node.id needs a description")]
 fn a_setting_without_a_description_is_refused() {
@@ -66,7 +79,11 @@ fn add(page: &mut Page, key: &ConfigKey, facts: &[String]) {
     assert!(is_sentence, "{} needs a description", key.name);
     page.heading(3, key.name);
     page.paragraph(&escape(key.doc));
-    page.list(facts);
+    let mut facts = facts.to_vec();
+    if key.is_unknown_to_kafka {
+        facts.push("A request that replaces all settings keeps it.".to_owned());
+    }
+    page.list(&facts);
 }
 
 fn own_facts(key: &ConfigKey) -> Vec<String> {

@@ -9,7 +9,7 @@ use ottla_metadata::BrokerId;
 use ottla_security::principal;
 use ottla_telemetry::facts::FACTS_RESOURCE;
 use ottla_telemetry::problems::{
-    Code, Listing, NOT_CHECKED_ENTRY, OF_NODE, PROBLEM_ENTRY, Problem,
+    Code, Listing, NOT_CHECKED_ENTRY, OF_NODE, PROBLEM_ENTRY, Problem, Severity,
 };
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
@@ -57,7 +57,8 @@ pub(super) async fn problems_as_config_entries(
     let mut left_out = BTreeMap::new();
     for problem in &listing.problems {
         let count = shown.entry((problem.node, &problem.code)).or_insert(0);
-        let reason = if !may_see_problem(cx, problem) {
+        let is_hidden = !may_see_problem(cx, problem);
+        let reason = if is_hidden {
             "you may not describe the topics, groups or settings that they affect"
         } else if *count == PROBLEMS_PER_CODE_MAX {
             "too many have the same code"
@@ -66,13 +67,13 @@ pub(super) async fn problems_as_config_entries(
             entries.push(json_config_entry(PROBLEM_ENTRY, problem));
             continue;
         };
-        *left_out.entry((problem.node, reason)).or_insert(0) += 1;
+        let (count, hides_errors) = left_out.entry((problem.node, reason)).or_insert((0, false));
+        *count += 1;
+        *hides_errors |= is_hidden && problem.severity == Severity::Error;
     }
-    for ((node, reason), count) in left_out {
-        listing.skip(
-            node,
-            format!("some problems are not listed ({count}), because {reason}"),
-        );
+    for ((node, reason), (count, hides_errors)) in left_out {
+        let reason = format!("some problems are not listed ({count}), because {reason}");
+        listing.leave_out(node, &reason, hides_errors);
     }
     entries.extend(
         listing

@@ -9,10 +9,12 @@ use ottla_config::acl_groups;
 use serde::Serialize;
 
 use super::{ONLY_IN_OTTLA, Scope, Setting, is_used, of_brokers};
-use crate::acl::dormant;
 use crate::acl::letters::Letters;
-use crate::configs::{self, Change, Kind, OF_ALL_BROKERS, OF_ONE_BROKER, STATIC};
+use crate::acl::{dormant, loss};
+use crate::configs::{self, Change, Entry, Kind, OF_ALL_BROKERS, OF_ONE_BROKER, STATIC};
+use crate::confirm::Consent;
 use crate::output::{Report, Table, joined, print};
+use crate::topic::expiry::{self, Edit, Level};
 use crate::value::KeyValue;
 use crate::{message, say};
 
@@ -40,6 +42,8 @@ struct Options {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
     scope: Scope,
 }
 
@@ -61,9 +65,8 @@ pub(super) async fn set(Set { settings, options }: Set) -> Result<()> {
     let values = settings
         .iter()
         .map(|one| (one.key.as_str(), Some(one.value.clone())));
-    change(values.collect(), &options).await?;
     configs::review(&settings);
-    Ok(())
+    change(values.collect(), &options).await
 }
 
 pub(super) async fn unset(Unset { keys, options }: Unset) -> Result<()> {
@@ -108,6 +111,19 @@ async fn change(values: Vec<(&str, Option<String>)>, options: &Options) -> Resul
     if changes_groups {
         letters = Letters::read(&mut client).await;
     }
+    let edits: Vec<_> = values
+        .iter()
+        .map(|(key, value)| Edit::new(key, value.as_deref()))
+        .collect();
+    let whose = id.map_or(Level::Cluster, Level::Broker);
+    let mut consequences = expiry::consequences(&client, whose, &[], &edits).await;
+    if let Some(letters) = letters
+        .as_ref()
+        .filter(|_| gives_other_groups(&edits, &stored))
+    {
+        consequences.extend(loss::of_other_groups(letters.acls.iter()));
+    }
+    options.consent.obtain(consequences, options.dry_run)?;
     configs::alter(&mut client, &[change], options.dry_run, subject).await?;
 
     if changes_groups {
@@ -175,6 +191,14 @@ async fn change(values: Vec<(&str, Option<String>)>, options: &Options) -> Resul
         ));
     }
     Ok(())
+}
+
+fn gives_other_groups(edits: &[Edit<'_>], stored: &[Entry]) -> bool {
+    let mut for_groups = edits.iter().filter(|it| acl_groups::KEYS.contains(&it.key));
+    for_groups.any(|edit| {
+        let old = stored.iter().find(|it| it.key == edit.key);
+        old.and_then(|it| it.value.as_deref()).unwrap_or_default() != edit.value.unwrap_or_default()
+    })
 }
 
 /// Why brokers keep the value that they had before a change at `level`.

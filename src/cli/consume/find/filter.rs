@@ -39,6 +39,12 @@ pub(super) struct Flags {
     header: Vec<HeaderCondition>,
 }
 
+impl Flags {
+    pub(super) fn names_key(&self) -> bool {
+        self.key.is_some() || !self.key_hex.is_empty()
+    }
+}
+
 /// Bytes that were given as hexadecimal digits, with or without spaces.
 #[derive(Clone, Debug)]
 struct Hex(Vec<u8>);

@@ -70,6 +70,14 @@ impl Match {
         })
     }
 
+    /// Adds the state of the record's transaction, unless that is committed.
+    pub(super) fn marked(mut self, transaction: Option<&str>) -> Self {
+        if let Some(state) = transaction {
+            self.json["transaction"] = state.into();
+        }
+        self
+    }
+
     /// Adds the decoded key and value.
     pub(super) fn with(mut self, readings: [Reading; 2]) -> Self {
         for (mut reading, side) in readings.into_iter().zip(Side::BOTH) {
@@ -93,6 +101,7 @@ impl Match {
 pub(super) struct Scan {
     /// In a forward search, the next offset to examine. In a backward search, that offset plus one.
     position: i64,
+    first_position: i64,
     /// The position at which the scan is complete.
     limit: i64,
     /// The number of offsets in the next range of a backward search.
@@ -107,6 +116,7 @@ impl Scan {
     pub(super) fn new(position: i64, limit: i64, span: i64) -> Self {
         Self {
             position,
+            first_position: position,
             limit,
             span,
             is_done: false,
@@ -338,6 +348,14 @@ impl Results {
         lasts.max_by_key(|(_, rank)| *rank)
     }
 
+    /// The number of offsets that a resumed search will not examine again.
+    pub(super) fn covered(&self) -> u64 {
+        let scans = self.scans.values();
+        scans
+            .map(|it| it.position.abs_diff(it.first_position))
+            .sum()
+    }
+
     pub(super) fn has_more(&self) -> bool {
         self.scans.values().any(|scan| scan.position != scan.limit)
     }
@@ -357,7 +375,7 @@ impl Results {
         places.collect::<Vec<_>>().join(",")
     }
 
-    pub(super) fn into_records(mut self) -> Vec<Value> {
+    pub(super) fn take_records(&mut self) -> Vec<Value> {
         let mut records = Vec::new();
         while let Some((worst, _)) = self.worst() {
             records.extend(
@@ -424,7 +442,7 @@ mod tests {
             *at = scan.position;
         }
         let has_more = results.has_more();
-        let records = results.into_records().into_iter();
+        let records = results.take_records().into_iter();
         (
             records
                 .map(|json| serde_json::from_value(json).unwrap())

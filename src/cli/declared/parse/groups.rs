@@ -25,7 +25,7 @@ const WORDS: [(&str, &str); 6] = [
 
 impl Parser<'_> {
     pub(super) fn group(&mut self, table: &Node) -> Result<()> {
-        let id = Id::Group(table.key.clone());
+        let id = Id::Group(table.key.to_string());
         let mut entries = table.dotted()?;
         let topics = entries.remove("topics").or_else(|| entries.remove("topic"));
         let mut values = Settings::new();
@@ -85,7 +85,7 @@ impl Parser<'_> {
                 .declared
                 .state
                 .queue_topics
-                .entry(table.key.clone())
+                .entry(table.key.to_string())
                 .or_default();
             for item in list.items() {
                 names.insert(item.text()?.to_owned());
@@ -94,7 +94,10 @@ impl Parser<'_> {
         if values.is_empty() {
             return Err(table.invalid("a queue or group without settings has no effect"));
         }
-        self.declared.state.groups.insert(table.key.clone(), values);
+        self.declared
+            .state
+            .groups
+            .insert(table.key.to_string(), values);
         self.declare(&id, table)
     }
 }

@@ -69,6 +69,7 @@ pub(crate) async fn run(options: Options) -> Result<()> {
         executed: options.execute,
         time: None,
         partitions: plan(&mut client, &goals, &committed).await?,
+        undo: None,
     };
     conclude(&mut client, reset, options.reporting.format()).await
 }

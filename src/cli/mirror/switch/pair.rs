@@ -50,6 +50,8 @@ impl<'a> Pair<'a> {
     }
 
     pub(super) fn print(&self, switch: &Switch<'_>) -> Result<()> {
+        let outcomes = switch.promotion.iter().chain(&switch.reversal);
+        crate::consequences::record(outcomes.flat_map(Outcome::consequences));
         print(switch, self.options.mirror.reporting.format())
     }
 
