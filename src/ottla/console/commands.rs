@@ -10,8 +10,6 @@ use crate::metadata::{GROUP_TOPIC, TRANSACTION_TOPIC};
 /// How long a command waits for one broker, and retries.
 const TIMEOUT: &str = "--timeout=3s";
 const FLAGS_MAX: usize = 100;
-/// `--topic` of a reset names each partition.
-const RESET_FLAGS_MAX: usize = 10_000;
 /// A search text takes a hundred times its size while it is compiled.
 const SEARCH_BYTES_MAX: usize = 4 << 10;
 
@@ -76,8 +74,6 @@ impl Allowed {
     }
 }
 
-const RESET: &str = "topic all-topics to-earliest to-latest to-offset to-datetime shift-by execute";
-
 #[rustfmt::skip]
 const ALLOWED: &[Allowed] = &[
     reads("cluster status", 0, ""),
@@ -86,13 +82,13 @@ const ALLOWED: &[Allowed] = &[
     reads("broker list", 0, ""),
     reads("broker describe", 1, ""),
     reads("broker config list", 0, "id all"),
-    changes("broker config set", 1, "id"),
-    changes("broker config unset", 1, "id"),
+    changes("broker config set", 1, "id dry-run"),
+    changes("broker config unset", 1, "id dry-run"),
     changes("broker drain", 1, ""),
     changes("broker recommission", 1, ""),
     reads("reassign status", 0, ""),
     reads("reassign plan", 100, "to replication-factor balance throttle"),
-    changes("reassign apply", 0, "throttle").with_file(),
+    changes("reassign apply", 0, "throttle dry-run").with_file(),
     changes("reassign cancel", 0, "").with(&["--all"]),
     reads("mirror list", 0, ""),
     reads("mirror status", 1, ""),
@@ -101,12 +97,12 @@ const ALLOWED: &[Allowed] = &[
     reads("topic list", 0, "internal"),
     reads("topic describe", 100, "summary configs partitions unavailable under-min-isr under-replicated"),
     changes("topic create", 1, "partitions replication-factor config"),
-    changes("topic alter", 1, "set delete partitions"),
-    changes("topic delete", 1, "").with(&["--yes"]),
+    changes("topic alter", 1, "set delete partitions dry-run"),
+    changes("topic delete", 1, "dry-run").with(&["--yes"]),
     reads("topic deleted", 0, ""),
     changes("topic restore", 1, "id as"),
-    changes("topic purge", 1, "id").with(&["--yes"]),
-    changes("topic trim", 1, "").with(&["--all", "--yes"]),
+    changes("topic purge", 1, "id dry-run").with(&["--yes"]),
+    changes("topic trim", 1, "dry-run").with(&["--all", "--yes"]),
     reads("find", 1, "key key-hex text field partition offset resume max-messages isolation decode"),
     changes("produce", 1, "partition key-schema key-schema-id key-message value-schema \
         value-schema-id value-message").with(&["--delivery-timeout=5s"]),
@@ -115,28 +111,29 @@ const ALLOWED: &[Allowed] = &[
     reads("schema diff", 1, "from to"),
     reads("schema config", 1, ""),
     changes("schema register", 1, "format reference").with_file(),
-    changes("schema delete", 1, "version permanent").with(&["--yes"]),
+    changes("schema delete", 1, "version permanent dry-run").with(&["--yes"]),
     reads("producer list", 1, "partition"),
     reads("group list", 0, ""),
     reads("group describe", 1, ""),
-    // These two are changes only with `--execute`.
-    reads("group reset-offsets", 1, RESET),
+    // These three are changes only with `--execute`.
+    reads("group reset-offsets", 1, "topic all-topics to-earliest to-latest to-offset to-datetime shift-by execute"),
+    reads("group import-offsets", 1, "execute").with_file(),
     reads("group redrive", 1, "to max-messages execute"),
     reads("group config list", 1, ""),
     changes("group config set", 2, ""),
     changes("group config unset", 2, ""),
-    changes("group delete", 1, "").with(&["--yes"]),
+    changes("group delete", 1, "dry-run").with(&["--yes"]),
     reads("txn list", 0, "state hanging"),
     reads("txn describe", 1, ""),
-    changes("txn abort", 1, "topic partition start-offset").with(&["--yes"]),
+    changes("txn abort", 1, "topic partition start-offset dry-run").with(&["--yes"]),
     reads("user list", 0, ""),
     changes("user create", 1, ""),
-    changes("user passwd", 1, ""),
-    changes("user delete", 1, "").with(&["--yes"]),
+    changes("user passwd", 1, "dry-run"),
+    changes("user delete", 1, "dry-run").with(&["--yes"]),
     reads("acl list", 0, ""),
     reads("acl check", 3, "host member-of"),
-    changes("acl add", 0, "allow deny host operation topic group transactional-id subject cluster prefixed"),
-    changes("acl remove", 0, "allow deny host operation topic group transactional-id subject cluster prefixed").with(&["--yes"]),
+    changes("acl add", 0, "allow deny host operation topic group transactional-id subject cluster prefixed dry-run"),
+    changes("acl remove", 0, "allow deny host operation topic group transactional-id subject cluster prefixed dry-run").with(&["--yes"]),
     reads("quota list", 0, ""),
     changes("quota set", 2, "producer-byte-rate consumer-byte-rate request-percentage controller-mutation-rate connection-creation-rate"),
 ];
@@ -153,7 +150,7 @@ impl Request {
     /// thing that it stores.
     pub(crate) fn coordinator_topic(&self) -> Option<(&'static str, &'static str)> {
         match self.command.as_str() {
-            "group describe" | "group reset-offsets" | "group redrive" => {
+            "group describe" | "group reset-offsets" | "group import-offsets" | "group redrive" => {
                 Some((GROUP_TOPIC, "group"))
             }
             "txn describe" => Some((TRANSACTION_TOPIC, "transactional id")),
@@ -168,12 +165,7 @@ impl Request {
         let allowed = ALLOWED.iter().find(|allowed| allowed.command == command);
         let allowed =
             allowed.ok_or_else(|| format!("the console does not run `ottla {command}`"))?;
-        let flags_max = if allowed.flags == RESET {
-            RESET_FLAGS_MAX
-        } else {
-            FLAGS_MAX
-        };
-        if self.names.len() > allowed.names || self.flags.len() > flags_max {
+        if self.names.len() > allowed.names || self.flags.len() > FLAGS_MAX {
             return Err(format!("too many arguments for `ottla {command}`"));
         }
         let is_long =

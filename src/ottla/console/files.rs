@@ -16,6 +16,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "chart.js"
     "decode.js"
     "detect.js"
+    "dialog.js"
     "dom.js"
     "form.js"
     "format.js"

@@ -16,7 +16,7 @@ def topic_life(tab: Tab, lab: Lab) -> None:
 
     tab.open("topics")
     tab.click("Create topic")
-    tab.fill(name="orders", partitions=2, replicas=3, config="retention.ms=3600000\ncleanup.policy=compact,delete")
+    tab.fill(name="orders", partitions=2, replicas=3, config="retention.ms=1 hour\ncleanup.policy=compact,delete")
     tab.click("Create")
     tab.says("exists", "dialog [role=alert]")
     tab.inspect("dialog-create", trouble="exists")
@@ -66,8 +66,13 @@ def offsets(tab: Tab, lab: Lab) -> None:
         before = committed()
         tab.fill(**fields)
         tab.click("Preview")
-        same(f"the preview of {fields}", lambda: tab.rows("Partition", "Current", "New", "Effect"), wanted)
+        same(f"the preview of {fields}", lambda: tab.rows("Partition", "Before", "After", "Effect"), wanted)
         check(committed() == before, "a preview has moved the offsets")
+
+    def apply() -> None:
+        tab.click("Apply")
+        tab.says("The offsets are changed.", "dialog")
+        tab.submit("Close")
 
     check(committed() == COMMITTED, f"billing is at {committed()}")
     tab.open("groups", "billing")
@@ -77,11 +82,11 @@ def offsets(tab: Tab, lab: Lab) -> None:
     preview([("orders-0", "100", "51", "rereads 49"), ("orders-1", "40", "50", "skips 10"), ("orders-2", "90", "50", "rereads 40")],
             goal="to-datetime", time=moment(ORDERS[151].seconds).replace(" ", "T")[:16])
     tab.inspect("dialog-offsets")
-    tab.submit("Apply")
+    apply()
     same("the offsets", committed, (51, 50, 50))
     tab.click("Edit offsets")
     preview([("orders-2", "50", "45", "rereads 5")], topic="orders", partitions="2", goal="shift-by", number=-5)
-    tab.submit("Apply")
+    apply()
     same("the offsets", committed, (51, 50, 45))
     same("the lag", lambda: tab.facts("Lag"), ("154",))
     tab.click("Delete")

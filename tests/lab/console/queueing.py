@@ -50,7 +50,7 @@ def dead_letters(tab: Tab, lab: Lab) -> None:
     tab.click("Progress")
     same("dead jobs", lambda: tab.facts("Waiting", "Dead", "Redelivered"), ("0", "2", "1"))
     tab.click("Send back")
-    for action, result in ("Preview", "Ready to send to chores: 2."), ("Send", "Sent to chores: 2."), ("Preview", "no new dead letters"):
+    for action, result in ("Preview", "Ready to send to chores: 2."), ("Send", "Sent to chores: 2."), ("Preview again", "no new dead letters"):
         tab.click(action)
         tab.says(result)
     tab.click("Close")

@@ -3,9 +3,11 @@
 import { SignedOut, post, storedAs } from "./node.js";
 import { authorization, endLogin, hasLogin } from "./provider.js";
 
-/** @import { Report } from "./reports" */
+/** @import { Consequence, Report } from "./reports" */
 
 const SESSION = storedAs("ottla-session");
+/** The longest pause after slow looks, in milliseconds. */
+export const REST_MAX = 15_000;
 
 /** Who is signed in, and whether this console changes things. The two `sees_` fields are Describe and DescribeConfigs on the cluster. */
 export const user = {
@@ -67,7 +69,7 @@ function spell(flags) {
  * @param {string[]} [names]
  * @param {Flags} [flags]
  * @param {string} [input]
- * @returns {Promise<Report<C> & { remarks: string[] }>}
+ * @returns {Promise<Report<C> & { remarks: string[], consequences?: Consequence[] }>}
  */
 export async function run(command, names = [], flags = {}, input = "") {
   const { report, error, messages } = await call("run", { command, names, flags: spell(flags), input });
@@ -75,7 +77,7 @@ export async function run(command, names = [], flags = {}, input = "") {
   // Where a command has failed for a row, that row says why.
   const rows = Object.values(report ?? {}).flat();
   const reasons = new Set([...rows.map((row) => row?.message ?? row?.error), ...messages].filter(Boolean));
-  throw new Error([error, ...[...reasons].slice(0, 5)].join(": "));
+  throw new Error([error, ...reasons].join(": "));
 }
 
 const CONTROL = /\p{Cc}/u;
@@ -115,7 +117,7 @@ export async function poll(signal, pause, look) {
     if (!document.hidden) await look();
     const took = performance.now() - began;
     // One slow look is a failover, and must not delay the news of it.
-    const rest = Math.max(pause, 4 * Math.min(took, before));
+    const rest = Math.max(pause, Math.min(REST_MAX, 4 * Math.min(took, before)));
     before = took;
     const woken = new AbortController();
     await new Promise((wake) => {

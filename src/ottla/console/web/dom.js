@@ -1,12 +1,14 @@
 // The parts that views are made of. A string always becomes a text node: nothing here parses markup.
 
-import { isDenial, poll } from "./api.js";
-import { clip, reason, visible } from "./format.js";
+import { REST_MAX, isDenial, poll } from "./api.js";
+import { capitalized, clip, duration, reason, visible } from "./format.js";
 
 /** @typedef {Node | string | number | null | undefined | false} Child */
 /** @typedef {{ signal: AbortSignal, path: string[], query: URLSearchParams }} Place Where a view is, and what ends it. */
 
 const WARNINGS_MAX = 3;
+/** What a panel shows is out of date once it has waited this many milliseconds for the node. */
+const PATIENCE = 5000;
 
 /** @param {(Child | Child[])[]} children */
 function nodes(children) {
@@ -76,6 +78,9 @@ export const row = (...children) => h("div", { class: "row" }, ...children);
  */
 export const sentence = (text) => text.split("`").map((part, at) => (at % 2 ? h("code", {}, part) : part));
 
+/** @param {string[]} lines What a command has said beside its result. */
+export const remarksOf = (lines) => [...new Set(lines)].map((line) => h("p", {}, sentence(capitalized(clip(line, 2000)))));
+
 /** An empty place for an error. */
 export const notice = () => h("div", { class: "notice bad", role: "alert" });
 
@@ -110,27 +115,51 @@ function summarized(warnings) {
 
 /**
  * A box that `look` keeps up to date. What goes wrong is shown in it, and so is the command that tells the same. If the user
- * may not see its contents, a plain sentence replaces them.
+ * may not see its contents, a plain sentence replaces them. Contents that are out of date lose their green, and get their age.
  * @param {Place} place
- * @param {{ title?: string, actions?: Child[], command?: string, pause?: number }} about
+ * @param {{ title?: string, actions?: Child[], command?: string, pause?: number, withdraw?: () => void }} about `withdraw` takes back
+ *   a verdict that stands outside the box.
  * @param {() => Promise<string[] | void>} look May return warnings.
  * @param {Child[]} children
  */
-export function panel({ signal }, { title, actions = [], command, pause = 2000 }, look, ...children) {
+export function panel({ signal }, { title, actions = [], command, pause = 2000, withdraw }, look, ...children) {
   const trouble = notice();
+  const age = h("p", { class: "warn age", hidden: true });
   const head = (title || actions.some(Boolean)) && row(title && h("h2", {}, title), actions);
   const refusal = h("p", { class: "dim refusal" }, title && `${title}: `, "You do not have permission to see this.");
-  const node = h("section", { class: "panel stack" }, head, trouble, children, command && h("code", { class: "command" }, clip(command)), refusal);
-  /** @param {unknown} error */
-  function fail(error) {
-    const isForbidden = node.classList.toggle("forbidden", isDenial(error));
-    fill(trouble, !isForbidden && reason(error));
+  const node = h("section", { class: "panel stack" }, head, trouble, age, children, command && h("code", { class: "command" }, clip(command)), refusal);
+  /** @type {{ confirmedAt?: number, askedAt?: number, hasFailed?: boolean }} */
+  let state = {};
+
+  function markAge() {
+    const now = Date.now();
+    const { confirmedAt, askedAt = now, hasFailed } = state;
+    const isOutdated = hasFailed || now - askedAt > PATIENCE || now - (confirmedAt ?? now) > Math.max(pause, REST_MAX) + PATIENCE;
+    node.classList.toggle("outdated", isOutdated);
+    age.hidden = !isOutdated || (confirmedAt === undefined && Boolean(hasFailed));
+    if (!isOutdated) return;
+    fill(age, confirmedAt === undefined ? "The node has not answered yet." : `Out of date: this was last confirmed ${duration(now - confirmedAt)} ago.`);
+    withdraw?.();
   }
-  /** @param {string[] | void} warnings */
-  function succeed(warnings) {
-    node.classList.remove("forbidden");
-    fill(trouble, summarized(warnings ?? []));
+
+  async function refresh() {
+    state.askedAt = Date.now();
+    try {
+      const warnings = await look();
+      state = { confirmedAt: Date.now() };
+      node.classList.remove("forbidden");
+      fill(trouble, summarized(warnings ?? []));
+    } catch (error) {
+      state = { confirmedAt: state.confirmedAt, hasFailed: true };
+      const isForbidden = node.classList.toggle("forbidden", isDenial(error));
+      fill(trouble, !isForbidden && reason(error));
+    }
+    markAge();
   }
-  void poll(signal, pause, () => look().then(succeed, fail));
+
+  const ticker = setInterval(markAge, 1000);
+  signal.addEventListener("abort", () => clearInterval(ticker));
+  document.addEventListener("visibilitychange", markAge, { signal });
+  void poll(signal, pause, refresh);
   return node;
 }

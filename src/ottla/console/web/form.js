@@ -1,7 +1,7 @@
-// Forms, and the dialogs in which things are changed.
+// Forms and their fields.
 
-import { button, fill, h, notice, row } from "./dom.js";
-import { clip, reason } from "./format.js";
+import { fill, h, notice, row } from "./dom.js";
+import { reason } from "./format.js";
 
 /** @import { Child } from "./dom.js" */
 /** @typedef {(name: string) => string} Values What the field of that name holds. */
@@ -52,32 +52,3 @@ export function form(children, buttons, submit) {
   });
   return node;
 }
-
-/**
- * Opens a dialog. It closes when `submit` has succeeded, unless that returns "stay".
- * @param {{ title: string, action: string, danger?: boolean, isChange?: boolean }} about After a change, the open view refreshes at once.
- * @param {Child[]} children
- * @param {(values: Values) => Promise<unknown>} submit
- */
-export function dialog({ title, action, danger, isChange = true }, children, submit) {
-  const send = h("button", { class: danger ? "danger" : "primary" }, action);
-  const node = h("dialog", { "aria-label": title });
-  node.addEventListener("close", () => node.remove());
-  const fields = form([h("h2", {}, clip(title)), ...children], [send, button("Close", () => node.close())], async (values) => {
-    const outcome = await submit(values);
-    if (isChange) dispatchEvent(new Event("changed"));
-    if (outcome !== "stay") node.close();
-  });
-  node.append(fields);
-  document.body.append(node);
-  node.showModal();
-  return { fields, send };
-}
-
-/**
- * A button that asks before it destroys something.
- * @param {string} action
- * @param {string} question
- * @param {() => Promise<unknown>} destroy
- */
-export const destroyer = (action, question, destroy) => button(action, () => dialog({ title: question, action, danger: true }, [], destroy), "danger");

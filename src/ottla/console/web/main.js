@@ -1,7 +1,7 @@
 // The frame of every page: signing in, the menu, and which view the address names.
 
 import { hasSession, loadUser, signOut, user } from "./api.js";
-import { badge, button, fill, h, href, notice, row, stack } from "./dom.js";
+import { badge, button, fill, h, href, notice, remarksOf, row, stack } from "./dom.js";
 import { clip, reason } from "./format.js";
 import { SignedOut } from "./node.js";
 import { finishSignIn, forgetLogin, hasLogin, takeAnswer } from "./provider.js";
@@ -40,6 +40,8 @@ const menu = h("nav", { "aria-label": "Views" });
 const cluster = h("div", { class: "cluster" });
 const who = h("div", { class: "who" });
 const main = h("main", { tabindex: -1 });
+/** What the last change has said. It lasts until the user dismisses it, or leaves the view to which the change has led. */
+const remarks = h("aside", { class: "notice warn remarks", role: "status" });
 const RETRY_AFTER = 2000;
 let shown = new AbortController();
 let retry = 0;
@@ -59,8 +61,17 @@ function decoded(part) {
   }
 }
 
+let remarkedAt = "";
+
+/** @param {string[]} lines */
+function showRemarks(lines) {
+  remarkedAt = location.hash;
+  fill(remarks, lines.length > 0 && [...remarksOf(lines), button("Dismiss", () => fill(remarks))]);
+}
+
 function show() {
   if (!user.principal) return;
+  if (location.hash !== remarkedAt) fill(remarks);
   leave();
   const [address = "", query] = location.hash.slice(2).split("?");
   const path = address.split("/").map(decoded);
@@ -91,6 +102,7 @@ function askForLogin(failure) {
   leave();
   forgetLogin();
   user.principal = "";
+  fill(remarks);
   fill(menu);
   fill(who);
   main.replaceChildren(signInPage(start, failure));
@@ -148,7 +160,8 @@ async function open() {
 }
 
 const brand = h("a", { class: "brand", href: "#/" }, h("img", { src: "console/icon.svg", alt: "", width: 24, height: 24 }), "ottla");
-document.body.append(h("header", {}, brand, cluster, menu, who), main);
+document.body.append(h("header", {}, brand, cluster, menu, who), remarks, main);
+addEventListener("remarks", (event) => showRemarks(/** @type {CustomEvent<string[]>} */ (event).detail));
 addEventListener("hashchange", show);
 addEventListener("signed-out", () => user.principal && askForLogin("Your session has ended. Sign in again."));
 addEventListener("keydown", (event) => {

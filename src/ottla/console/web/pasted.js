@@ -1,9 +1,9 @@
 // Schemas for messages that no registry explains. They are kept in this browser, and each search sends them to the node.
 
-import { run } from "./api.js";
 import { storedAs } from "./node.js";
+import { dialog } from "./dialog.js";
 import { h } from "./dom.js";
-import { choice, dialog, field, valuesOf } from "./form.js";
+import { choice, field, valuesOf } from "./form.js";
 
 const NAMES = /** @type {const} */ (["text", "message", "id"]);
 
@@ -41,11 +41,11 @@ export function chooseSchema(topic, changed) {
     h("div", { class: "split" }, field("Protobuf message", "message", { placeholder: "the first one" }), field("Schema ID", "id", { placeholder: "unknown" })),
     h("p", { class: "dim" }, "The schema is saved in this browser, and used for messages whose schema the registry does not have. With an ID, messages that carry another ID are left undecoded."),
   ];
-  const { fields } = dialog({ title: `Schema of ${topic}`, action: "Use", isChange: false }, children, async (value) => {
+  const fields = dialog({ title: `Schema of ${topic}`, action: "Use" }, children, async (value, { look }) => {
     const schema = { text: value("text").trimEnd(), message: value("message").trim(), id: value("id").trim() };
     if (schema.text) {
       // This search reads nothing, but fails if the schema is not valid.
-      await run("find", [topic], { decode: true, offset: "end" }, JSON.stringify({ value: schema }));
+      await look("find", [topic], { decode: true, offset: "end" }, JSON.stringify({ value: schema }));
       localStorage.setItem(storageKey(topic, value("side")), JSON.stringify(schema));
     } else {
       localStorage.removeItem(storageKey(topic, value("side")));

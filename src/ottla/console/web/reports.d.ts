@@ -4,6 +4,7 @@ export interface Log {
   topic: string; partition?: number; leader?: number; bytes: number; offsets: number; records_in: number; bytes_in: number; bytes_out: number;
   remote_bytes?: number; total_bytes?: number; leaderless: number; unreadable: number; mirror?: string; restoring: boolean;
 }
+export interface Consequence { kind: string; count: number | null; message: string }
 export interface Lag { group: string; topic: string; partition: number; lag: number | null; behind_ms: number | null }
 export interface Group { group: string; type: string; state: string; members: number; lag: number | null; unknown_partitions: number; records_out: number | null; worst: Lag | null }
 export interface Client { principal: string; client_id: string; host: string; requests: number; bytes_in: number; bytes_out: number }
@@ -65,17 +66,17 @@ export interface WrittenWith { id: number | string | null; format: string | null
 
 export interface Message {
   key_schema?: WrittenWith; key_text?: string; key_error?: string; value_schema?: WrittenWith; value_text?: string; value_error?: string;
-  topic: string; partition: number; offset: number; timestamp: number; truncated?: boolean;
+  topic: string; partition: number; offset: number; timestamp: number; truncated?: boolean; transaction?: string;
   key: string | null; key_base64?: string; value: string | null; value_base64?: string;
   headers: { key: string; value: string | null; value_base64?: string }[];
 }
 
 export interface Reports {
   "cluster status": {
-    cluster_id: string; controller: number | null; topics: number; partitions: number; problems: Problem[]; not_checked: { node: number | null; reason: string }[];
+    cluster_id: string; controller: number | null; topics: number; partitions: number; problems: Problem[]; not_checked: { node: number | null; reason: string; hides_errors?: boolean }[];
     leaderless_partitions: number; under_min_isr_partitions: number; under_replicated_partitions: number;
-    brokers: { id: number; host: string; port: number; fenced: boolean }[]; quorum: { members: Voter[] } | null;
-    survival: { checked_partitions: number; losses: Loss[]; stopped_topics: StoppedTopics[] } | null;
+    brokers: { id: number; host: string; port: number; fenced: boolean; state: string }[]; quorum: { members: Voter[] } | null;
+    survival: { checked_partitions: number; complete: boolean; losses: Loss[]; stopped_topics: StoppedTopics[] } | null;
     damaged_replicas: DamagedReplica[]; repairs: { broker: number; repaired_bytes: number; last_scrub_ms: number | null }[];
   };
   "cluster history": { step_ms: number; times_ms: number[]; series: Record<string, (number | null)[]>; events: Happening[]; warnings: string[] };
@@ -94,6 +95,7 @@ export interface Reports {
   };
   "backup status": { problems: string[] };
   "topic list": { topics: Topic[] };
+  "topic alter": { topics: { status: string }[] };
   "topic deleted": { topics: DeletedTopic[] };
   "topic describe": { topics: [Description, ...Description[]] };
   find: {
@@ -111,6 +113,7 @@ export interface Reports {
   "group config list": { settings: Setting[] };
   "group redrive": { records: number; topics: Record<string, number>; lost: number; has_more: boolean; warnings: string[] };
   "group reset-offsets": { partitions: Reset[] };
+  "group import-offsets": { partitions: Reset[] };
   "txn list": { transactions?: Transaction[]; producers?: Producer[] };
   "txn describe": { state: string; producer_id: number; epoch: number; timeout_ms: number; started_at_ms: number | null; topics: { topic: string; partitions: number[] }[] };
   "user list": { users: User[] };

@@ -12,9 +12,9 @@ const LARGEST = ["2147483647", "9223372036854775807", "1.7976931348623157E308"];
 /** @param {string} key */
 function unitOf(key) {
   const words = key.split(".");
-  const [last, base] = [words.at(-1), BASES.get(words.at(-1) ?? "")];
-  if (base) return { steps: TIMES, base, name: last === "ms" ? "milliseconds" : last, example: "12h or 7d" };
-  return words.includes("bytes") || key.endsWith("buffer.size") ? { steps: SIZES, base: 1, name: "bytes", example: "512MiB or 2GiB" } : null;
+  const base = BASES.get(words.at(-1) ?? "");
+  if (base) return { steps: TIMES, base };
+  return words.includes("bytes") || key.endsWith("buffer.size") ? { steps: SIZES, base: 1 } : null;
 }
 
 /**
@@ -40,12 +40,31 @@ export function readable(key, value) {
 export function typed(key, value) {
   const unit = unitOf(key);
   const total = Number(value) * (unit?.base ?? 0);
-  const step = total > 0 && Number.isSafeInteger(total) && unit?.steps.find(([size]) => size > 1 && total % size === 0);
+  const step = total > 0 && Number.isSafeInteger(total) && unit?.steps.find(([size]) => (size > 1 || unit.steps === TIMES) && total % size === 0);
   return step ? `${total / step[0]}${step[1]}` : value;
+}
+
+/**
+ * What a person has typed, in a form that the broker accepts. It may be written as `readable` writes it. A duration needs a unit.
+ * @param {string} key
+ * @param {string} text
+ */
+export function entered(key, text) {
+  const [unit, value] = [unitOf(key), text.trim()];
+  if (!unit) return text;
+  if (/^unlimited$/i.test(value)) return /^(log\.)?retention\./.test(key) ? "-1" : "9223372036854775807";
+  const [, number = "", word = ""] = /^(\d+(?:\.\d+)?) *([a-z]*)(?:\/s)?$/i.exec(value) ?? [];
+  if (unit.steps === TIMES && Number(number) > 0 && !word && !LARGEST.includes(value)) {
+    throw new Error(`Give ${key} a unit, such as ${value} days or ${value} ms.`);
+  }
+  const [size] = unit.steps.find(([, suffix, name]) => word === suffix || [name, `${name}s`].includes(word.toLowerCase())) ?? [];
+  if (!size) return value;
+  const total = Math.round(Number(number) * size);
+  return Number.isSafeInteger(total) ? `${total}${unit.steps.at(-1)?.[1]}` : value;
 }
 
 /** @param {string} key */
 export function unitHint(key) {
   const unit = unitOf(key);
-  return unit && `Enter a number of ${unit.name}, or add a unit, as in ${unit.example}.`;
+  return unit && (unit.steps === TIMES ? "Enter a time with its unit, such as 12h or 7 days." : "Enter a number of bytes, or add a unit, as in 512MiB or 2GiB.");
 }

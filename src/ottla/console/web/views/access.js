@@ -1,11 +1,13 @@
 // Users, ACLs and quotas.
 
 import { run, user } from "../api.js";
+import { destroyer, dialog, remover } from "../dialog.js";
 import { badge, button, fill, h, panel, row, sentence, stack, tabs } from "../dom.js";
-import { choice, destroyer, dialog, field } from "../form.js";
+import { choice, field } from "../form.js";
 import { bytes, count, reason } from "../format.js";
 import { table } from "../table.js";
 
+/** @import { Command } from "../dialog.js" */
 /** @import { Place } from "../dom.js" */
 /** @import { Acl, Quota, User } from "../reports" */
 
@@ -17,16 +19,18 @@ const flag = (/** @type {string} */ name) => name.replace(/(?<=[a-z])(?=[A-Z])|_
 const OPERATIONS = options("read", "write", "create", "delete", "alter", "describe", "describe-configs", "alter-configs", "cluster-action", "idempotent-write", "all");
 const RESOURCES = options("topic", "group", "transactional-id", "subject", "cluster");
 const LIMITS = options("producer-byte-rate", "consumer-byte-rate", "request-percentage", "controller-mutation-rate", "connection-creation-rate");
+const FIELDS = { "--prefixed": 'the pattern "Prefixed"', "--host": 'the field "From host"', "--member-of": 'the field "Member of these groups"' };
 
 /** @param {Place} place */
 function users(place) {
   const password = () => field("New password", "password", { type: "password", autocomplete: "new-password", required: true });
-  const create = () => dialog({ title: "Create a user", action: "Create" }, [field("Name", "name", { required: true }), password()], (value) => run("user create", [value("name")], {}, value("password")));
-  const change = (/** @type {string} */ name) => dialog({ title: `Password of ${name}`, action: "Change" }, [password()], (value) => run("user passwd", [name], {}, value("password")));
+  const create = () => dialog({ title: "Create a user", action: "Create" }, [field("Name", "name", { required: true }), password()], (value, { change }) => change("user create", [value("name")], {}, value("password")));
+  const replace = (/** @type {string} */ name) => dialog({ title: `Password of ${name}`, action: "Change", doomed: ["user passwd", [name]] }, [password()],
+    (value, { destroy }) => destroy("user passwd", [name], {}, value("password")));
   const list = table((/** @type {User} */ one) => one.name, [
     { title: "User", value: (one) => one.name },
     { title: "Mechanisms", value: (one) => one.mechanisms.join(", "), wide: true },
-    { title: "", show: ({ name }) => user.may_change && [button("Password", () => change(name)), " ", destroyer("Delete", `Delete the user ${name}?`, () => run("user delete", [name]))] },
+    { title: "", show: ({ name }) => user.may_change && [button("Password", () => replace(name)), " ", destroyer("Delete", `Delete the user ${name}?`, ["user delete", [name]])] },
   ], { empty: "There are no users with passwords.", filter: "Filter users" });
   const about = { title: "Users", command: "ottla user list", pause: 5000, actions: [user.may_change && button("Create user", create, "primary")] };
   return panel(place, about, async () => list.set((await run("user list")).users), list.node);
@@ -42,41 +46,35 @@ function addAcl() {
     choice("Pattern", "pattern", [["", "Literal"], ["prefixed", "Prefixed"]]),
     field("From host", "host", { placeholder: "anywhere" }),
   ];
-  const warnings = h("div", { class: "notice", role: "status" });
-  dialog({ title: "Add an ACL", action: "Add" }, [...fields, warnings], async (value) => {
-    const { remarks } = await run("acl add", [], {
-      [value("permission")]: value("user"),
-      [value("resource")]: value("resource") === "cluster" || value("name"),
-      operation: value("operation"),
-      prefixed: Boolean(value("pattern")),
-      host: value("host"),
-    });
-    if (remarks.length === 0) return undefined;
-    fill(warnings, sentence(`The ACL was added, with a ${remarks.join("; ")}`));
-    return "stay";
-  });
+  dialog({ title: "Add an ACL", action: "Add", flags: FIELDS }, fields, (value, { destroy }) => destroy("acl add", [], {
+    [value("permission")]: value("user"),
+    [value("resource")]: value("resource") === "cluster" || value("name"),
+    operation: value("operation"),
+    prefixed: Boolean(value("pattern")),
+    host: value("host"),
+  }));
 }
 
 function checkAcl() {
   const verdict = h("p", { role: "status" });
   const fields = [field("User", "user", { required: true }), field("Member of these groups, one on each line", "groups", { rows: 2 }), choice("Operation", "operation", OPERATIONS), choice("Resource type", "resource", RESOURCES), field("Resource name", "name"), field("From host", "host"), verdict];
-  dialog({ title: "May a user do this?", action: "Check" }, fields, async (value) => {
+  dialog({ title: "May a user do this?", action: "Check", flags: FIELDS, forget: () => fill(verdict) }, fields, async (value, { look }) => {
     const resource = value("resource") === "cluster" ? "cluster" : `${value("resource")}:${value("name")}`;
     const flags = { host: value("host"), "member-of": value("groups").split(/\r?\n/) };
-    const { allowed, reason, remarks } = await run("acl check", [value("user"), value("operation"), resource], flags);
-    fill(verdict, badge(allowed ? "allowed" : "denied", allowed ? "good" : "bad"), ` ${reason}`, remarks.map((line) => h("p", { class: "dim" }, sentence(line))));
+    const { allowed, reason } = await look("acl check", [value("user"), value("operation"), resource], flags);
+    fill(verdict, badge(allowed ? "allowed" : "denied", allowed ? "good" : "bad"), ` ${reason}`);
     return "stay";
   });
 }
 
-/** @param {Acl} acl */
-const removeAcl = (acl) => run("acl remove", [], {
+/** @type {(acl: Acl) => Command} */
+const removal = (acl) => ["acl remove", [], {
   [flag(acl.permission)]: acl.principal,
   [flag(acl.resource_type)]: flag(acl.resource_type) === "cluster" || acl.name,
   operation: flag(acl.operation),
   prefixed: flag(acl.pattern_type) === "prefixed",
   host: acl.host,
-});
+}];
 
 /** @param {Place} place */
 function acls(place) {
@@ -87,7 +85,7 @@ function acls(place) {
     { title: "Operation", value: (acl) => `${acl.permission} ${acl.operation}`, show: (acl) => [badge(acl.permission, flag(acl.permission) === "allow" ? "good" : "bad"), ` ${acl.operation}`] },
     { title: "Resource", value: resource },
     { title: "Host", value: (acl) => acl.host, wide: true },
-    { title: "", show: (acl) => user.may_change && destroyer("Remove", `Remove "${acl.permission} ${acl.principal} to ${acl.operation} ${resource(acl)}"?`, () => removeAcl(acl)) },
+    { title: "", show: (acl) => user.may_change && destroyer("Remove", `Remove "${acl.permission} ${acl.principal} to ${acl.operation} ${resource(acl)}"?`, removal(acl)) },
   ], { empty: "There are no ACLs.", filter: "Filter ACLs" });
   const actions = row(button("Check", checkAcl), user.may_change && button("Add ACL", addAcl, "primary"));
   const unused = h("p", { hidden: true }, sentence("This cluster does not use ACLs, so every client may do everything. To use them, set `authorizer.class.name` on all nodes."));
@@ -109,8 +107,8 @@ function setQuota() {
     choice("Quota", "limit", LIMITS),
     field("Limit per second", "value", { required: true, placeholder: "5MB, or a number" }),
   ];
-  dialog({ title: "Set a quota", action: "Set" }, fields, (value) => {
-    return run("quota set", [value("name") ? `${value("kind")}:${value("name")}` : `default-${value("kind")}`], { [value("limit")]: value("value") });
+  dialog({ title: "Set a quota", action: "Set" }, fields, (value, { change }) => {
+    return change("quota set", [value("name") ? `${value("kind")}:${value("name")}` : `default-${value("kind")}`], { [value("limit")]: value("value") });
   });
 }
 
@@ -120,8 +118,8 @@ function quotas(place) {
   const list = table((/** @type {Quota} */ quota) => JSON.stringify([quota.entity, quota.key]), [
     { title: "For", value: (quota) => who(quota).join(" ") },
     { title: "Quota", value: (quota) => flag(quota.key) },
-    { title: "Limit", value: (quota) => quota.value, show: ({ key, value }) => (key.includes("byte") ? `${bytes(value)}/s` : count(value)), number: count },
-    { title: "", show: (quota) => user.may_change && destroyer("Remove", `Remove the ${flag(quota.key)} of ${who(quota).join(" ")}?`, () => run("quota set", who(quota), { [flag(quota.key)]: "off" })) },
+    { title: "Limit", value: (quota) => quota.value, show: ({ key, value }) => (key.includes("byte") ? `${bytes(value)}/s` : value), number: count },
+    { title: "", show: (quota) => user.may_change && remover("Remove", `Remove the ${flag(quota.key)} of ${who(quota).join(" ")}?`, ["quota set", who(quota), { [flag(quota.key)]: "off" }]) },
   ], { empty: "There are no quotas.", filter: "Filter quotas" });
   const about = { title: "Quotas", command: "ottla quota list", pause: 5000, actions: [user.may_change && button("Set quota", setQuota, "primary")] };
   return panel(place, about, async () => list.set((await run("quota list")).quotas), list.node);

@@ -1,9 +1,9 @@
 // The brokers, their disks, the quorum, and the replicas that are moving.
 
 import { commandLine, run, user } from "../api.js";
+import { dialog, remover } from "../dialog.js";
 import { badge, button, facts, fill, h, link, panel, row, sentence, stack, tabs } from "../dom.js";
-import { destroyer, dialog } from "../form.js";
-import { bytes, capitalized, clip, count } from "../format.js";
+import { bytes, capitalized, count } from "../format.js";
 import { table } from "../table.js";
 import { PARTITION, TOPIC, TRAFFIC, brokerLink, partitionKey } from "./columns.js";
 import { historyPanel } from "./history.js";
@@ -17,10 +17,12 @@ import { brokerSettings } from "./settings.js";
 /** What it means if a broker's assignments are limited. */
 const ASSIGNMENTS = new Map([["replicas", "drained"], ["none", "being decommissioned"]]);
 
+const STATES = new Map([["fenced", "missing"], ["unreachable", "does not answer"]]);
+
 const REPAIR_CODES = new Set(["healing-pending", "healing-blocked", "move-blocked", "broker-lost"]);
 
 /** @param {{ state: string }} broker */
-const stateBadge = ({ state }) => badge(state === "fenced" ? "missing" : state, state === "live" ? "good" : state === "fenced" ? "bad" : "warn");
+const stateBadge = ({ state }) => badge(STATES.get(state) ?? state, state === "live" ? "good" : "bad");
 
 /**
  * @param {number} part
@@ -54,7 +56,7 @@ function moves(place) {
     { title: "Progress", show: (move) => bar(move.copied_bytes, move.total_bytes), number: count },
   ], { empty: "No reassignment is running." });
   const named = (/** @type {string} */ word, /** @type {number[]} */ ids) => (ids.length > 0 ? `${word} ${ids.join(", ")} ` : "");
-  const cancel = destroyer("Cancel all", "Cancel all reassignments, so that their partitions keep the original replicas?", () => run("reassign cancel"));
+  const cancel = remover("Cancel all", "Cancel all reassignments, so that their partitions keep the original replicas?", ["reassign cancel"]);
   cancel.hidden = true;
   const actions = user.may_change ? [button("Reassign", reassign), cancel] : [];
   return panel(place, { title: "Reassignments", actions, command: "ottla reassign status" }, async () => {
@@ -80,18 +82,20 @@ const firstOf = ({ names, count: all }) => names.slice(0, 3).join(", ") + (all >
 
 /** @param {Place} place */
 function losses(place) {
-  const list = table((/** @type {Loss & { topics?: StoppedTopics }} */ loss) => `${loss.kind} ${loss.name}`, [
+  const list = table((/** @type {Loss & { topics?: StoppedTopics, isComplete: boolean }} */ loss) => `${loss.kind} ${loss.name}`, [
     { title: "Without", value: (loss) => `${loss.kind} ${loss.name}` },
-    { title: "Result", value: (loss) => Number(isFatal(loss)), show: (loss) => (isFatal(loss) ? badge("outage", "bad") : badge("survives", "good")) },
+    { title: "Result", value: (loss) => Number(isFatal(loss)), show: (loss) => (isFatal(loss) ? badge("outage", "bad") : loss.isComplete ? badge("survives", "good") : badge("unknown", "dim")) },
     { title: "Quorum", value: (loss) => Number(loss.stops_quorum), show: (loss) => (loss.stops_quorum ? badge("stops", "bad") : "works") },
-    { title: "Stopped partitions", value: (loss) => loss.stopped_partitions, number: count },
+    { title: "Stopped partitions", value: (loss) => (loss.isComplete || loss.stopped_partitions > 0 ? loss.stopped_partitions : null), number: count },
     { title: "Topics", value: ({ topics }) => (topics ? firstOf(topics) : ""), wide: true },
   ], { empty: "This is unknown, because the quorum does not describe its voters.", page: 12 });
+  const hidden = h("p", { class: "dim", hidden: true }, "You may not describe some topics or their settings, so a failure may stop more than this shows.");
   async function look() {
     const { survival } = await run("cluster status");
-    list.set(survival?.losses.map((loss, at) => ({ ...loss, topics: survival.stopped_topics[at] })) ?? []);
+    list.set(survival?.losses.map((loss, at) => ({ ...loss, topics: survival.stopped_topics[at], isComplete: survival.complete })) ?? []);
+    hidden.hidden = survival?.complete ?? true;
   }
-  return panel(place, { title: "What a failure would stop", command: "ottla cluster status", pause: 15_000 }, look, list.node);
+  return panel(place, { title: "What a failure would stop", command: "ottla cluster status", pause: 5000 }, look, list.node, hidden);
 }
 
 /** @param {Place} place */
@@ -104,7 +108,7 @@ export function brokers(place) {
     { title: "Release", value: (one) => one.release, wide: true },
     { title: "Leaders", value: (one) => one.leaders, number: count },
     { title: "Replicas", value: (one) => one.replicas, number: count },
-    { title: "", show: (one) => user.sees_settings && one.state !== "fenced" && link("Settings", "brokers", one.id, "settings"), wide: true },
+    { title: "", show: (one) => user.sees_settings && one.state === "live" && link("Settings", "brokers", one.id, "settings"), wide: true },
   ], { empty: "" });
   const quorum = table((/** @type {Voter} */ one) => one.id, [
     { title: "Node", value: (one) => one.id, number: count },
@@ -116,7 +120,7 @@ export function brokers(place) {
   const scope = h("p", { class: "dim" }, "Leaders and replicas are counted in the topics that you may see.");
   const directories = disks();
   async function lookAtDisks() {
-    const live = (await run("broker list")).brokers.filter(({ state }) => state !== "fenced");
+    const live = (await run("broker list")).brokers.filter(({ state }) => state === "live");
     const described = await Promise.all(live.map(({ id }) => run("broker describe", [String(id)])));
     directories.set(described.flatMap((one) => (one.directories ?? []).map((disk) => ({ ...disk, broker: one.id }))));
     const silent = described.filter((one) => one.state !== "fenced" && one.directories === null).map(({ id }) => id);
@@ -166,17 +170,13 @@ function repair(place, id) {
 /** @param {string} id */
 function drain(id) {
   const effect = h("p", {}, "Other brokers take over the leadership of its partitions until you recommission it. It keeps its replicas, and healing does not replace them, however long it is down.");
-  dialog({ title: `Drain broker ${id}?`, action: "Drain" }, [effect], async () => {
-    const { remarks } = await run("broker drain", [id]);
-    fill(effect, `The broker is drained, but still leads some partitions. ${clip(remarks.join("; "), 2000)}`);
-    return remarks.length > 0 && "stay";
-  });
+  dialog({ title: `Drain broker ${id}?`, action: "Drain" }, [effect], (_, { change }) => change("broker drain", [id]));
 }
 
 /** @param {string} id */
 function recommission(id) {
   const effect = h("p", {}, "The broker can then lead partitions and receive replicas again.");
-  dialog({ title: `Recommission broker ${id}?`, action: "Recommission" }, [effect], () => run("broker recommission", [id]));
+  dialog({ title: `Recommission broker ${id}?`, action: "Recommission" }, [effect], (_, { change }) => change("broker recommission", [id]));
 }
 
 /**

@@ -1,8 +1,9 @@
 // Deleted topics that the cluster still keeps.
 
 import { run, user } from "../api.js";
+import { destroyer, dialog } from "../dialog.js";
 import { button, h, href, panel } from "../dom.js";
-import { destroyer, dialog, field } from "../form.js";
+import { field } from "../form.js";
 import { count, time } from "../format.js";
 import { table } from "../table.js";
 
@@ -12,8 +13,8 @@ import { table } from "../table.js";
 /** @param {DeletedTopic} deleted */
 function restore({ topic, topic_id: id }) {
   const fields = [h("p", {}, "The topic comes back with its messages and settings. If its name has been taken meanwhile, enter another."), field("Name", "name", { value: topic, required: true })];
-  dialog({ title: `Restore ${topic}`, action: "Restore" }, fields, async (value) => {
-    await run("topic restore", [topic], { id, as: value("name") !== topic && value("name") });
+  dialog({ title: `Restore ${topic}`, action: "Restore", flags: { "--as": 'the field "Name"' } }, fields, async (value, { change }) => {
+    await change("topic restore", [topic], { id, as: value("name") !== topic && value("name") });
     location.hash = href("topics", value("name"));
   });
 }
@@ -22,7 +23,7 @@ function restore({ topic, topic_id: id }) {
 const actions = (deleted) => [
   button("Restore", () => restore(deleted)),
   " ",
-  destroyer("Purge", `Purge the deleted topic ${deleted.topic}? You cannot restore it afterwards.`, () => run("topic purge", [deleted.topic], { id: deleted.topic_id })),
+  destroyer("Purge", `Purge the deleted topic ${deleted.topic}? You cannot restore it afterwards.`, ["topic purge", [deleted.topic], { id: deleted.topic_id }]),
 ];
 
 /**

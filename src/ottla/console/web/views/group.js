@@ -1,8 +1,9 @@
 // One consumer group or share group: its lag over time and by partition, its members, its settings, and the editor of its offsets.
 
 import { commandLine, run, user } from "../api.js";
+import { destroyer, dialog } from "../dialog.js";
 import { badge, button, facts, fill, h, href, panel, row, stack, tabs } from "../dom.js";
-import { choice, destroyer, dialog, field, valuesOf } from "../form.js";
+import { choice, field, valuesOf } from "../form.js";
 import { clip, count } from "../format.js";
 import { table } from "../table.js";
 import { PARTITION, TOPIC, brokerLink, partitionKey, since } from "./columns.js";
@@ -12,6 +13,7 @@ import { deadLetters } from "./letters.js";
 import { groupSettings } from "./settings.js";
 
 /** @import { Place } from "../dom.js" */
+/** @import { Steps } from "../dialog.js" */
 /** @import { Flags } from "../api.js" */
 /** @import { Lag, Member, Progress, Reset } from "../reports" */
 
@@ -21,15 +23,13 @@ import { groupSettings } from "./settings.js";
  * @param {string[]} topics
  */
 function editOffsets(name, topics) {
-  /** @type {Reset[] | null} */
-  let planned = null;
-  const change = (/** @type {Reset} */ { before, after }) => (before === null ? null : after - before);
+  const distance = (/** @type {Reset} */ { before, after }) => (before === null ? null : after - before);
   const plan = table((/** @type {Reset} */ one) => partitionKey(one), [
     { title: "Partition", value: partitionKey },
-    { title: "Current", value: (one) => one.before, number: count },
-    { title: "New", value: (one) => one.after, number: count },
+    { title: "Before", value: (one) => one.before, number: count },
+    { title: "After", value: (one) => one.after, number: count },
     { title: "Effect", show: (one) => {
-      const by = change(one);
+      const by = distance(one);
       return by === null ? "first offset" : by === 0 ? "none" : h("span", { class: "warn" }, by > 0 ? `skips ${count(by)}` : `rereads ${count(-by)}`);
     } },
   ], { empty: "No partitions.", page: 12 });
@@ -41,38 +41,45 @@ function editOffsets(name, topics) {
   const scope = choice("Topic", "topic", [["", "All topics"], ...topics.map((topic) => /** @type {[string, string]} */ ([topic, topic]))], topics.length === 1 ? topics[0] : "");
   const only = !user.may_change && h("p", { class: "dim" }, "This console is read-only, so it can only show a preview.");
 
-  /** @param {Reset[]} resets */
-  async function apply(resets) {
-    /** @type {Map<number, string[]>} */
-    const byOffset = new Map();
-    for (const { topic, partition, after } of resets) byOffset.set(after, [...(byOffset.get(after) ?? []), `${topic}:${partition}`]);
-    for (const [offset, topic] of byOffset) await run("group reset-offsets", [name], { topic, "to-offset": offset, execute: true });
+  const outcome = h("p", { role: "status" });
+
+  /** @type {(resets: Reset[], side: "before" | "after", steps: Steps) => Promise<Reset[]>} One request sets all offsets. */
+  async function commit(resets, side, { change }) {
+    const offsets = resets.filter((one) => one[side] !== null).map((one) => ({ topic: one.topic, partition: one.partition, offset: one[side] }));
+    return (await change("group import-offsets", [name], { execute: true }, JSON.stringify({ offsets }))).partitions;
   }
 
-  const { fields, send } = dialog({ title: `Offsets of ${name}`, action: "Preview" }, [scope, partitions, choice("Reset to", "goal", goals), number, moment, plan.node, only], async (value) => {
-    if (planned && user.may_change) return apply(planned);
+  const children = [scope, partitions, choice("Reset to", "goal", goals), number, moment, plan.node, outcome, only];
+  const fields = dialog({ title: `Offsets of ${name}`, action: "Preview", forget: edited }, children, async (value, steps) => {
     const goal = value("goal");
     const argument = goal === "to-datetime" ? new Date(value("time")).toJSON() : number.hidden || value("number");
     if (!argument) throw new Error("Say where the offsets go.");
     /** @type {Flags} */
     const flags = value("topic") ? { topic: [value("topic"), value("partitions").replaceAll(" ", "")].filter(Boolean).join(":") } : { "all-topics": true };
-    planned = (await run("group reset-offsets", [name], { ...flags, [goal]: argument })).partitions;
+    const { partitions: planned } = await steps.look("group reset-offsets", [name], { ...flags, [goal]: argument });
     plan.set(planned);
     plan.node.hidden = false;
-    if (user.may_change) fill(send, "Apply");
+    if (!user.may_change) return "stay";
+    await steps.confirm("Apply");
+    const done = await commit(planned, "after", steps);
+    plan.set(done);
+    fill(outcome, "The offsets are changed.");
+    dispatchEvent(new Event("changed"));
+    if (!done.some(distance)) return "stay";
+    await steps.confirm("Put the previous offsets back");
+    plan.set(await commit(done, "before", steps));
+    fill(outcome, "The previous offsets are back.");
     return "stay";
   });
 
   function edited() {
     const value = valuesOf(fields);
-    planned = null;
     plan.node.hidden = true;
+    fill(outcome);
     partitions.hidden = !value("topic");
     number.hidden = !["to-offset", "shift-by"].includes(value("goal"));
     moment.hidden = value("goal") !== "to-datetime";
-    fill(send, "Preview");
   }
-  fields.addEventListener("input", edited);
   edited();
 }
 
@@ -140,10 +147,7 @@ export function group(place, name) {
     return remarks.filter((line) => line.startsWith("warning: "));
   }
 
-  const remove = destroyer("Delete", `Delete the group ${name} with its offsets?`, async () => {
-    await run("group delete", [name]);
-    location.hash = href("groups");
-  });
+  const remove = destroyer("Delete", `Delete the group ${name} with its offsets?`, ["group delete", [name]], () => (location.hash = href("groups")));
   return stack(
     row(h("h1", {}, clip(name)), mark, button("Edit offsets", () => editOffsets(name, topics), "primary"), user.may_change && remove),
     sections("progress"),

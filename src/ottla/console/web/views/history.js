@@ -64,6 +64,9 @@ function told({ broker, kind, since_ms: since, until_ms: end, problem }) {
   return { ...span, kind: "restart", text: `Broker ${broker} ${what}`, brokers: [] };
 }
 
+/** @type {(event: Told) => number} The span of a restart begins with the last figures before the stop. */
+const moment = ({ kind, since, until }) => (kind === "restart" ? until : since);
+
 /**
  * The events, newest first. A problem that several brokers report at the same time is one event.
  * @param {Reports["cluster history"]} report
@@ -83,14 +86,14 @@ function eventsOf({ events, series, times_ms: times, step_ms: step }) {
     const changes = series.leader_changes?.[at];
     if (changes) all.push({ kind: "leader", since: until - step, until, text: `Partitions with a new leader: ${count(changes)}`, brokers: [] });
   });
-  return all.sort((a, b) => b.since - a.since);
+  return all.sort((a, b) => moment(b) - moment(a));
 }
 
 function eventTable() {
   const reporters = (/** @type {Told} */ { brokers }) => brokers.length > 0 && h("span", { class: "dim" }, ` (reported by broker ${brokers.toSorted((a, b) => a - b).join(", ")})`);
   const length = (/** @type {Told} */ { kind, since, until }) => duration(kind === "leader" || since === until ? null : until - since);
   return table((/** @type {Told} */ one) => `${one.since} ${one.text}`, [
-    { title: "When", show: ({ since }) => h("span", { class: "word" }, h("span", { class: "dim wide" }, time(since).slice(0, 11)), time(since).slice(11)) },
+    { title: "When", show: (one) => h("span", { class: "word" }, h("span", { class: "dim wide" }, time(moment(one)).slice(0, 11)), time(moment(one)).slice(11)) },
     { title: "Event", show: (one) => h("span", { class: `key ${one.kind}`, title: MARK_NAMES[one.kind] }, sentence(clip(one.text)), reporters(one)) },
     { title: "Lasted", show: (one) => (one.lasts ? "ongoing" : length(one)), number: count },
   ], { empty: "No event that you may see was recorded in this time.", page: 5 });

@@ -1,6 +1,6 @@
 // What is wrong, then how busy the cluster is.
 
-import { run, user } from "../api.js";
+import { poll, run, user } from "../api.js";
 import { facts, fill, h, link, panel, sentence, stack } from "../dom.js";
 import { bytes, capitalized, count, duration, time } from "../format.js";
 import { table } from "../table.js";
@@ -117,16 +117,19 @@ export function overview(place) {
   const damage = h("div", {}, damaged.node);
   damage.hidden = true;
   const about = h("p", { class: "dim" });
+  const drained = h("p", { class: "warn", hidden: true });
   const behind = table((/** @type {Group} */ row) => row.group, BEHIND, { empty: "No group that you may see has unread messages.", page: 8 });
   const busiest = table((/** @type {Log} */ row) => row.topic, [TOPIC, ...TRAFFIC], { empty: "There are no topics yet, or none that you may see.", page: 8 });
 
+  /** @param {string} [why] */
+  function withdraw(why) {
+    health.className = "notice warn";
+    fill(health, h("strong", {}, "The cluster's health is not known."), why);
+    fill(lesser);
+  }
+
   async function lookAtCluster() {
-    const status = await run("cluster status").catch((error) => {
-      health.className = "notice warn";
-      fill(health, h("strong", {}, "The cluster's health is not known."));
-      fill(lesser);
-      throw error;
-    });
+    const status = await run("cluster status");
     const [wrong, doubtful] = [troubles(status), cautions(status)];
     const notices = status.problems.filter(({ severity }) => severity === "notice").length;
     health.className = `notice ${wrong.length > 0 ? "bad" : "good"}`;
@@ -135,9 +138,10 @@ export function overview(place) {
       : [h("strong", {}, doubtful.length > 0 ? "Healthy, with warnings." : "Healthy."), " Every broker is live, and every partition has all its replicas."];
     fill(health, verdict, notices > 0 && h("div", { class: "dim" }, sentence(`Notices that \`ottla doctor\` lists: ${count(notices)}`)));
     fill(lesser, doubtful.length > 0 && [h("strong", {}, "Warnings"), h("ul", {}, doubtful)]);
+    if (wrong.length === 0 && status.not_checked.some((one) => one.hides_errors)) withdraw(" Some problems concern topics or groups that you may not see.");
     const isSeparate = status.controller !== null && !status.brokers.some(({ id }) => id === status.controller);
     cluster.set({
-      Brokers: link(`${status.brokers.filter(({ fenced }) => !fenced).length} of ${status.brokers.length}`, "brokers"),
+      Brokers: link(`${status.brokers.filter(({ state }) => state === "live").length} of ${status.brokers.length}`, "brokers"),
       Controller: isSeparate ? link(`Node ${status.controller}`, "brokers") : brokerLink(status.controller),
       Topics: link(count(status.topics), "topics"),
       Partitions: count(status.partitions),
@@ -148,6 +152,14 @@ export function overview(place) {
     damage.hidden = status.damaged_replicas.length === 0;
     fill(about, `Cluster ${status.cluster_id} \u00b7 this node runs ottla ${user.version}`);
   }
+
+  async function lookForDrained() {
+    const ids = (await run("broker list")).brokers.filter(({ assignments }) => ["replicas", "none"].includes(assignments)).map(({ id }) => id);
+    drained.hidden = ids.length === 0;
+    fill(drained, "Drained or being decommissioned: ", link(`broker ${ids.join(", ")}`, "brokers"));
+  }
+  // The panel reports a cluster that does not answer.
+  if (user.sees_cluster) void poll(place.signal, 10_000, () => lookForDrained().catch(() => {}));
 
   async function lookAtGroups() {
     const { groups = [], warnings } = await run("top", ["groups"]);
@@ -172,7 +184,7 @@ export function overview(place) {
     h("h1", {}, "Overview"),
     user.sees_cluster ? health : h("p", { class: "dim" }, "These are the topics and groups that you have permission to see."),
     lesser,
-    user.sees_cluster && panel(place, { command: "ottla cluster status", pause: 500 }, lookAtCluster, cluster.node, damage, about),
+    user.sees_cluster && panel(place, { command: "ottla cluster status", pause: 500, withdraw }, lookAtCluster, cluster.node, damage, drained, about),
     panel(place, { title: "Consumer lag", command: "ottla top groups --sort lag" }, lookAtGroups, behind.node),
     user.sees_cluster && historyPanel(place, "cluster"),
     panel(place, { title: "Traffic", command: "ottla top topics" }, lookAtTopics, traffic.node, busiest.node),

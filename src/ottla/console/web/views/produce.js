@@ -3,9 +3,10 @@
 import { run } from "../api.js";
 import { bytesOf } from "../decode.js";
 import { asText } from "../detect.js";
-import { fill, h, sentence } from "../dom.js";
-import { choice, dialog, field, valuesOf } from "../form.js";
-import { capitalized, fromHex, reason, toBase64, toHex, visible } from "../format.js";
+import { dialog } from "../dialog.js";
+import { fill, h } from "../dom.js";
+import { choice, field, valuesOf } from "../form.js";
+import { fromHex, reason, toBase64, toHex, visible } from "../format.js";
 
 /** @import { Flags } from "../api.js" */
 /** @import { Values } from "../form.js" */
@@ -78,13 +79,13 @@ function headersOf(text, originals) {
     const at = unused.findIndex((original) => original.line === line);
     if (at >= 0) return unused.splice(at, 1)[0]?.header;
     const [key, ...rest] = line.split("=");
-    if (rest.length === 0 && line.includes(": ")) throw new Error(`Write the header "${line}" as NAME=VALUE.`);
+    if (rest.length === 0 && line.includes(":")) throw new Error(`Write the header "${line}" as NAME=VALUE.`);
     return { key, value: rest.length > 0 ? rest.join("=") : null };
   });
 }
 
 /**
- * A field changes line ends, so a key or a value that was not edited is sent as its original bytes.
+ * A field changes line ends, so a key or a value that was not edited is sent as its original bytes. An edited one keeps its CRLFs.
  * @param {Values} now
  * @param {Values} initial
  * @param {Message} [original]
@@ -100,7 +101,9 @@ function contentOf(now, initial, original) {
       flags[/^\d+$/.test(schema) ? `${name}-schema-id` : `${name}-schema`] = schema;
       flags[`${name}-message`] = now(`${name}_message`);
     }
-    return encoded(name, now(name), now(encoding));
+    const stored = original?.[name] ?? "";
+    const hasOnlyCrLf = now(encoding) === "text" && stored.includes("\r\n") && !/(?<!\r)\n/.test(stored);
+    return encoded(name, hasOnlyCrLf ? now(name).replace(/\r?\n/g, "\r\n") : now(name), now(encoding));
   };
   return { flags, record: { ...part("key", "key_encoding"), ...part("value", "encoding"), headers: headersOf(now("headers"), original?.headers ?? []) } };
 }
@@ -143,14 +146,13 @@ export function produce(topic, original) {
     untyped,
     outcome,
   ];
-  const { fields } = dialog({ title: original ? "Send the message again" : "Produce a message", action: "Send" }, children, async () => {
-    fill(outcome);
-    await lookup;
+  const about = { title: original ? "Send the message again" : "Produce a message", action: "Send", again: "Repeat", forget: () => fill(outcome) };
+  const fields = dialog(about, children, async (_, { change, wait }) => {
+    await wait(lookup);
     const now = valuesOf(fields);
     const { flags, record } = contentOf(now, initial, original);
-    const { partitions: [written], remarks } = await run("produce", [now("topic")], flags, JSON.stringify(record));
-    const warnings = remarks.filter((line) => line.startsWith("warning: ")).map((line) => h("div", { class: "warn" }, sentence(capitalized(line))));
-    fill(outcome, `Written to partition ${written?.partition} at offset ${written?.first_offset}.`, warnings);
+    const { partitions: [written] } = await change("produce", [now("topic")], flags, JSON.stringify(record));
+    fill(outcome, `Written to partition ${written?.partition} at offset ${written?.first_offset}.`);
     return "stay";
   });
   const initial = valuesOf(fields);
@@ -179,6 +181,7 @@ export function produce(topic, original) {
   }
   adjust();
   let lookup = followTopic();
+  let hasChosenPartition = false;
   fields.addEventListener("change", ({ target }) => {
     const { name } = /** @type {HTMLInputElement} */ (target);
     automatic.delete(name);
@@ -188,7 +191,9 @@ export function produce(topic, original) {
     const { name } = /** @type {HTMLInputElement} */ (target);
     const [number, encoding] = [partition.querySelector("input"), fields.querySelector("select[name=encoding]")];
     // The original partition is right only for the original key and topic.
-    if (["key", "topic"].includes(name) && number?.value === initial("partition")) number.value = "";
+    const isSame = ["key", "key_encoding", "topic"].every((one) => valuesOf(fields)(one) === initial(one));
+    hasChosenPartition ||= name === "partition";
+    if (number && !hasChosenPartition) number.value = isSame ? initial("partition") : "";
     if (name === "value" && encoding instanceof HTMLSelectElement && encoding.value === "null") encoding.value = typed.value ? "schema" : "text";
     adjust();
   });

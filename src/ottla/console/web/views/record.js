@@ -2,7 +2,7 @@
 
 import { user } from "../api.js";
 import { bytesOf, decoderFor, plain, storedJson, wholeText } from "../decode.js";
-import { button, fill, h, row, stack } from "../dom.js";
+import { badge, button, fill, h, row, stack } from "../dom.js";
 import { bytes, clip, count, time, toHex } from "../format.js";
 import { coloured, tree } from "../json.js";
 import { copyButton, download } from "../transfer.js";
@@ -72,7 +72,7 @@ export function record(message, format, isOpen) {
   const { topic, partition, offset } = message;
   const [key, value] = [bytesOf(message.key, message.key_base64), bytesOf(message.value, message.value_base64)];
   const [keyDecoder, valueDecoder] = [decoderFor(message, "key"), decoderFor(message, "value", format)];
-  const valueLine = h("span", { class: "mono" }, line(value, valueDecoder));
+  const valueLine = h("span", { class: "mono" }, message.transaction && [badge(`transaction ${message.transaction}`, "warn"), " "], line(value, valueDecoder));
   const where = h("span", { class: "dim", title: "partition and offset" }, `${partition} @ ${offset}`);
   const summary = h("summary", {}, where, h("span", { class: "dim" }, time(message.timestamp)), h("span", { class: "mono" }, line(key, keyDecoder)), valueLine);
   const node = h("details", { class: "record" }, summary);

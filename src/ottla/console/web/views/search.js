@@ -29,7 +29,7 @@ export function searchForm(query, buttons, schema) {
     select("Start at", "from", [["", "Newest"], ["start", "Oldest"], ["offset", "Offset"], ["time", "Timestamp"]]), offset, moment,
     input("Partition", "partition", { placeholder: "All", pattern: "\\d+(,\\d+)*", title: "A number, or several such as 0,3" }),
     input("JSON field", "field", { placeholder: "user.id=7", pattern: ".+[=<>].*", title: "A condition such as user.id=7 or total>=100" }),
-    select("Transactions", "isolation", [["", "All messages"], ["read_committed", "Committed only"]]),
+    select("Transactions", "isolation", [["", "Not aborted"], ["read_committed", "Committed only"], ["read_uncommitted", "All messages"]]),
     select("Max results", "limit", [["", String(PAGE)], ["100", "100"], ["1000", "1,000"]]),
     formatField, schema);
   const toggle = button("Filters", () => unfold(folded.hidden));
@@ -47,6 +47,8 @@ export function searchForm(query, buttons, schema) {
     const value = valuesOf(node);
     [offset.hidden, moment.hidden] = [value("from") !== "offset", value("from") !== "time"];
     moment.lastElementChild?.toggleAttribute("required", !moment.hidden);
+    // The browser refuses a form with an invalid field, even if that is hidden.
+    for (const label of [offset, moment]) label.lastElementChild?.toggleAttribute("disabled", Boolean(label.hidden));
     const active = FOLDED.filter(value).length;
     fill(toggle, active > 0 ? `Filters (${active})` : "Filters");
   }

@@ -1,12 +1,15 @@
 // The settings of a topic, a broker or a group, each with its unit and its meaning, and the dialog that edits one.
 
 import { commandLine, run, user } from "../api.js";
+import { destroyer, dialog, remover } from "../dialog.js";
 import { badge, button, h, panel, sentence } from "../dom.js";
-import { choice, destroyer, dialog, field } from "../form.js";
+import { choice, field } from "../form.js";
 import { clip } from "../format.js";
+import { reach } from "../node.js";
 import { breakable, table } from "../table.js";
-import { readable, typed, unitHint } from "../units.js";
+import { entered, readable, typed, unitHint } from "../units.js";
 
+/** @import { Steps } from "../dialog.js" */
 /** @import { Child, Place } from "../dom.js" */
 /** @import { Values } from "../form.js" */
 /** @import { About, Setting } from "../reports" */
@@ -18,7 +21,7 @@ import { readable, typed, unitHint } from "../units.js";
  * @property {string} command
  * @property {() => Promise<Setting[]>} list
  * @property {(setting: Setting) => Child} [scope] A field that says whose value is changed.
- * @property {(pair: string, values: Values) => Promise<unknown>} set
+ * @property {(pair: string, values: Values, steps: Steps) => Promise<unknown>} set
  * @property {(setting: Setting) => Child} reset
  */
 
@@ -58,7 +61,9 @@ function edit(owner, setting) {
     : field("Value", "value", { value: isInteger ? typed(key, value ?? "") : (value ?? ""), type: sensitive ? "password" : "text" });
   const hint = isInteger && unitHint(key);
   const children = [h("p", {}, meaning(setting)), input, hint && h("p", { class: "dim" }, hint), owner.scope?.(setting)];
-  dialog({ title: `Edit ${key}`, action: "Save" }, children, (given) => owner.set(`${key}=${given("value")}`, given));
+  dialog({ title: `Edit ${key}`, action: "Save" }, children, async (given, steps) => {
+    return owner.set(`${key}=${isInteger && given("value") !== value ? entered(key, given("value")) : given("value")}`, given, steps);
+  });
 }
 
 /**
@@ -80,7 +85,7 @@ function settings(place, owner) {
   list.node.classList.add("settings");
   return panel(place, { command: owner.command, pause: 5000 }, async () => {
     const found = await owner.list();
-    catalogue ??= await (await fetch("console/settings.json")).json();
+    catalogue ??= JSON.parse((await reach("console/settings.json")).text);
     const described = found.map((setting) => /** @type {Described} */ ({ ...catalogue?.[owner.kind][setting.key], ...setting }));
     current = described.filter((setting) => setting.used !== false || !isDefault(setting));
     list.set(current.sort((a, b) => Number(a.read_only ?? 0) - Number(b.read_only ?? 0) || rank(a) - rank(b)));
@@ -95,8 +100,8 @@ export const topicSettings = (place, name) => settings(place, {
   kind: "topic",
   command: commandLine("topic describe", [name], { configs: true }),
   list: async () => (await run("topic describe", [name])).topics[0].configs,
-  set: (pair) => run("topic alter", [name], { set: pair }),
-  reset: ({ key, source }) => source === "DYNAMIC_TOPIC_CONFIG" && destroyer("Reset", `Reset ${key} to the cluster's value?`, () => run("topic alter", [name], { delete: key })),
+  set: (pair, _, { destroy }) => destroy("topic alter", [name], { set: pair }),
+  reset: ({ key, source }) => source === "DYNAMIC_TOPIC_CONFIG" && destroyer("Reset", `Reset ${key} to the cluster's value?`, ["topic alter", [name], { delete: key }]),
 });
 
 /**
@@ -110,10 +115,9 @@ export function brokerSettings(place, id) {
     command: commandLine("broker config list", [], { id, all: true }),
     list: async () => (await run("broker config list", [], { id, all: true })).settings,
     scope: (setting) => choice("Apply to", "scope", [[id, `Broker ${id} only`], ["", "All brokers that have no value of their own"]], isOwn(setting) ? id : ""),
-    set: (pair, values) => run("broker config set", [pair], { id: values("scope") }),
-    reset: (setting) => setting.source.startsWith("DYNAMIC") && destroyer("Reset", `Reset ${setting.key} for ${isOwn(setting) ? `broker ${id}` : "all brokers"}?`, () => {
-      return run("broker config unset", [setting.key], { id: isOwn(setting) && id });
-    }),
+    set: (pair, values, { destroy }) => destroy("broker config set", [pair], { id: values("scope") }),
+    reset: (setting) => setting.source.startsWith("DYNAMIC") && destroyer("Reset", `Reset ${setting.key} for ${isOwn(setting) ? `broker ${id}` : "all brokers"}?`,
+      ["broker config unset", [setting.key], { id: isOwn(setting) && id }]),
   });
 }
 
@@ -129,6 +133,6 @@ export const groupSettings = (place, name) => settings(place, {
     const [{ groups: [{ type }] }, { settings: all }] = await Promise.all([run("group describe", [name]), run("group config list", [name])]);
     return all.filter(({ key }) => key.startsWith("consumer.") !== (type === "share"));
   },
-  set: (pair) => run("group config set", [name, pair]),
-  reset: ({ key, source }) => source === "DYNAMIC_GROUP_CONFIG" && destroyer("Reset", `Reset ${key} to its default?`, () => run("group config unset", [name, key])),
+  set: (pair, _, { change }) => change("group config set", [name, pair]),
+  reset: ({ key, source }) => source === "DYNAMIC_GROUP_CONFIG" && remover("Reset", `Reset ${key} to its default?`, ["group config unset", [name, key]]),
 });

@@ -1,8 +1,9 @@
 // One topic: its messages, history, partitions, settings, readers and producers.
 
 import { commandLine, isDenial, run, user } from "../api.js";
+import { dialog } from "../dialog.js";
 import { button, facts, fill, h, href, link, panel, row, sentence, stack, tabs } from "../dom.js";
-import { dialog, field } from "../form.js";
+import { field } from "../form.js";
 import { bytes, count, time } from "../format.js";
 import { table } from "../table.js";
 import { PARTITION, REPLICATION, TRAFFIC, kinds, measured, since, sizeOf } from "./columns.js";
@@ -11,9 +12,12 @@ import { messages } from "./messages.js";
 import { produce } from "./produce.js";
 import { topicSettings } from "./settings.js";
 
+/** @import { Command } from "../dialog.js" */
 /** @import { Place } from "../dom.js" */
 /** @import { Lag, Log, Partition, Producer } from "../reports" */
 /** @import { Measured } from "./columns.js" */
+
+const RESTORABLE = "You can restore the topic from the Topics page only if the cluster keeps deleted topics (delete.topic.retention.ms).";
 
 /**
  * @param {Place} place
@@ -35,10 +39,14 @@ function partitions(place, name) {
     { title: "Uploaded below offset", value: (one) => one.remote_end_offset, number: count, wide: true },
   ], { empty: "" });
   const tiering = h("div", { hidden: true }, stack(h("h2", {}, "Tiered storage"), tiers.node));
+  let present = 0;
   const grow = () => dialog({ title: `Add partitions to ${name}`, action: "Add" }, [
-    h("p", {}, "Producers will send existing keys to other partitions. You cannot remove partitions later."),
-    field("New number of partitions", "count", { type: "number", min: 2, required: true }),
-  ], (value) => run("topic alter", [name], { partitions: value("count") }));
+    h("p", {}, present > 0 && `The topic has ${count(present)} now. `, "Producers will send existing keys to other partitions. You cannot remove partitions later."),
+    field("New number of partitions", "count", { type: "number", min: 1, required: true }),
+  ], async (value, { change }) => {
+    const { topics: [outcome] } = await change("topic alter", [name], { partitions: value("count") });
+    if (outcome?.status === "unchanged") throw new Error(`The topic already has ${value("count")} partitions. Enter the new total.`);
+  });
   return panel(place, { command: commandLine("topic describe", [name]), actions: [user.may_change && button("Add partitions", grow)] }, async () => {
     const [described, top] = await Promise.allSettled([run("topic describe", [name]), run("top", ["partitions", name])]);
     const logs = top.status === "fulfilled" ? (top.value.partitions ?? []) : [];
@@ -49,6 +57,7 @@ function partitions(place, name) {
       if (top.status === "fulfilled" && known.length > 0 && isDenial(described.reason)) return top.value.warnings;
       throw described.reason;
     }
+    present = described.value.topics[0].partitions.length;
     const traffic = new Map(logs.map((log) => [log.partition, log]));
     list.set(described.value.topics[0].partitions.map((one) => ({ ...traffic.get(one.partition), ...one, bytes: one.bytes ?? traffic.get(one.partition)?.bytes })));
     const tiered = described.value.topics[0].partitions.filter((one) => one.remote_bytes !== undefined);
@@ -97,30 +106,27 @@ function producers(place, name) {
  * @param {string} name
  * @param {string} action
  * @param {string} effect
- * @param {() => Promise<unknown>} destroy
+ * @param {Command} doomed
+ * @param {() => unknown} afterwards
  */
-function confirmed(name, action, effect, destroy) {
+function confirmed(name, action, effect, doomed, afterwards) {
   const fields = () => [h("p", {}, effect), field("Type the topic's name", "name", { required: true })];
-  return button(action, () => dialog({ title: `${action} ${name}?`, action, danger: true }, fields(), async (value) => {
+  return button(action, () => dialog({ title: `${action} ${name}?`, action, danger: true, doomed }, fields(), async (value, { destroy }) => {
     if (value("name") !== name) throw new Error("That is not this topic's name.");
-    await destroy();
+    await destroy(...doomed);
+    afterwards();
   }), "danger");
 }
 
 /** @param {string} name */
 const writeActions = (name) => [
   button("Produce", () => produce(name), "primary"),
-  confirmed(name, "Empty", "This deletes every message in the topic, and you cannot undo it. The topic keeps its settings and partitions.", async () => {
-    await run("topic trim", [name]);
-    dispatchEvent(new Event("emptied"));
-  }),
+  confirmed(name, "Empty", "This deletes every message in the topic, and you cannot undo it. The topic keeps its settings and partitions.",
+    ["topic trim", [name]], () => dispatchEvent(new Event("emptied"))),
 ];
 
 /** @param {string} name */
-const deleteAction = (name) => confirmed(name, "Delete", "This deletes the topic with all its messages. You can restore it from the Topics page only if the cluster keeps deleted topics (delete.topic.retention.ms).", async () => {
-  await run("topic delete", [name]);
-  location.hash = href("topics");
-});
+const deleteAction = (name) => confirmed(name, "Delete", name.startsWith("__") ? "" : RESTORABLE, ["topic delete", [name]], () => (location.hash = href("topics")));
 
 /** @param {Partial<Log>} log */
 function whyReadOnly({ mirror, restoring }) {

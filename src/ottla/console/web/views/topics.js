@@ -1,11 +1,12 @@
 // All topics, with size and rate.
 
 import { poll, run, user } from "../api.js";
+import { dialog } from "../dialog.js";
 import { badge, button, h, href, link, panel, row, stack } from "../dom.js";
-import { dialog, field } from "../form.js";
+import { field } from "../form.js";
 import { count } from "../format.js";
 import { table } from "../table.js";
-import { readable } from "../units.js";
+import { entered, readable } from "../units.js";
 import { TRAFFIC, kinds, measured } from "./columns.js";
 import { deletedTopics } from "./deleted.js";
 
@@ -19,9 +20,9 @@ function create() {
     field("Replication factor", "replicas", { type: "number", min: 1, placeholder: "the cluster's default" }),
     field("Settings, one KEY=VALUE per line", "config", { rows: 3, placeholder: "retention.ms=7d" }),
   ];
-  dialog({ title: "Create a topic", action: "Create" }, fields, async (value) => {
-    const config = value("config").split("\n").map((line) => line.trim());
-    await run("topic create", [value("name")], { partitions: value("partitions"), "replication-factor": value("replicas"), config });
+  dialog({ title: "Create a topic", action: "Create" }, fields, async (value, { change }) => {
+    const config = value("config").split("\n").map((line) => line.trim().replace(/^(.*?)\s*=(.*)$/, (_, key, text) => `${key}=${entered(key, text)}`));
+    await change("topic create", [value("name")], { partitions: value("partitions"), "replication-factor": value("replicas"), config });
     location.hash = href("topics", value("name"));
   });
 }

@@ -1,8 +1,8 @@
 // Transactional ids, and transactions that hang.
 
 import { commandLine, run, user } from "../api.js";
+import { destroyer } from "../dialog.js";
 import { badge, button, facts, fill, h, link, notice, panel, row, stack } from "../dom.js";
-import { destroyer } from "../form.js";
 import { clip, count, duration, reason, time } from "../format.js";
 import { table } from "../table.js";
 import { PARTITION, TOPIC, brokerLink, partitionKey } from "./columns.js";
@@ -16,10 +16,8 @@ const stateBadge = (state) => badge(state, state === "Ongoing" ? "good" : state.
 /** The search opens every log, so it runs on request only. */
 function hanging() {
   const trouble = notice();
-  const abort = (/** @type {Producer} */ { topic, partition, start_offset }) => destroyer("Abort", `Abort the transaction at offset ${start_offset} of ${topic}-${partition}?`, async () => {
-    await run("txn abort", [], { topic, partition, "start-offset": start_offset ?? undefined });
-    await search();
-  });
+  const abort = (/** @type {Producer} */ { topic, partition, start_offset }) => destroyer("Abort", `Abort the transaction at offset ${start_offset} of ${topic}-${partition}?`,
+    ["txn abort", [], { topic, partition, "start-offset": start_offset ?? undefined }], () => void search());
   const list = table((/** @type {Producer} */ one) => `${partitionKey(one)} ${one.start_offset}`, [
     TOPIC,
     PARTITION,
@@ -59,7 +57,7 @@ export function transactions(place) {
  */
 export function transaction(place, id) {
   const figures = facts();
-  const abort = destroyer("Abort", `Abort the open transaction of ${id}, and fence its producer?`, () => run("txn abort", [id]));
+  const abort = destroyer("Abort", `Abort the open transaction of ${id}, and fence its producer?`, ["txn abort", [id]]);
   abort.hidden = true;
   const list = table((/** @type {{ topic: string, partitions: number[] }} */ one) => one.topic, [
     TOPIC,
