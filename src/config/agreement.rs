@@ -145,12 +145,14 @@ pub fn declare(config: &NodeConfig) -> Overrides {
     declared.chain(store).collect()
 }
 
-/// Whether other nodes have declared their settings, but `node` has yet to do so.
+/// Whether `node` has yet to declare its settings.
+pub fn lacks_declaration(image: &MetadataImage, node: BrokerId) -> bool {
+    image.supports(Feature::Checkups) && image.declared_settings().all(|(other, _)| other != node)
+}
+
+/// The same, if other nodes have declared theirs.
 pub fn is_undeclared(image: &MetadataImage, node: BrokerId) -> bool {
-    let mut declared = image.declared_settings().peekable();
-    image.supports(Feature::Checkups)
-        && declared.peek().is_some()
-        && declared.all(|(other, _)| other != node)
+    image.declared_settings().next().is_some() && lacks_declaration(image, node)
 }
 
 /// A broker's values of the settings that decide what becomes of a replica there.

@@ -26,13 +26,13 @@ impl Lab {
         self.commands[at(id)] = self.commands[at(id)].clone().arguments(flags);
     }
 
-    /// Begins to move the partition to these brokers.
+    /// Begins to move the partition to these brokers, whatever their settings are.
     pub(crate) fn assign(&self, replicas: &[i32]) {
         let partition = json!({"topic": "t", "partition": 0, "replicas": replicas});
         let plan = json!({"version": 1, "partitions": [partition]});
         self.write("plan.json", plan.to_string());
         let path = self.path("plan.json");
-        self.run(&format!("reassign apply {}", path.display()), "");
+        self.run(&format!("reassign apply {} --force", path.display()), "");
     }
 
     pub(crate) fn let_control(&self, id: i32) {

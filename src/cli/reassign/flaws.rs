@@ -38,7 +38,10 @@ pub(super) async fn terms(client: &mut Client, live: &[i32]) -> BTreeMap<i32, Te
 
 /// Kafka and older releases report no settings. During an upgrade, another broker may.
 async fn positions_with_settings(client: &mut Client, live: &[i32]) -> Vec<Position> {
-    let has_settings = |all: &Vec<Position>| all.iter().any(|it| !it.settings.is_empty());
+    let has_settings = |all: &Vec<Position>| {
+        all.iter()
+            .any(|it| it.is_undeclared || !it.settings.is_empty())
+    };
     if let Some(positions) = facts::positions(client).await.filter(has_settings) {
         return positions;
     }

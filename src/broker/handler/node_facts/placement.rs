@@ -23,7 +23,7 @@ pub(super) fn positions(broker: &Broker) -> Vec<Position> {
         rack: rack.clone(),
         may_vote: image.may_vote(id),
         settings: agreement::replica_settings(&image, id),
-        is_undeclared: agreement::is_undeclared(&image, id),
+        is_undeclared: agreement::lacks_declaration(&image, id),
     });
     positions.collect()
 }
