@@ -107,6 +107,16 @@ impl Reported {
 
     /// Without a controller, a broker that does not answer has probably stopped.
     pub(crate) fn note_lack_of_controller(&mut self) {
+        let silent: Vec<_> = self
+            .unreachable
+            .iter()
+            .map(|id| format!("broker:{id}"))
+            .collect();
+        // Its followers' reports would only blame the network.
+        self.listing.problems.retain(|it| {
+            it.known_code() != Some(Code::LeaderUnreachable)
+                || !it.affects.iter().all(|it| silent.contains(it))
+        });
         let problems = self.listing.problems.iter_mut();
         for problem in problems.filter(|it| it.known_code() == Some(Code::BrokerUnreachable)) {
             problem.message = problem.message.replace(COUNTS_AS_LIVE, "");
@@ -218,7 +228,7 @@ pub(crate) fn tls_cure(reason: &str) -> &'static str {
 
 /// ` on node N`, or nothing.
 fn on_node(node: Option<i32>) -> String {
-    node.map(|id| format!(" on node {id}")).unwrap_or_default()
+    node.map_or_default(|id| format!(" on node {id}"))
 }
 
 /// The errors, the warnings and the skipped checks for a terminal. `ottla doctor` shows the notices

@@ -217,3 +217,25 @@ impl Groups {
             .collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_groups_of_the_streams_protocol_get_a_note() {
+        let group = |protocol| Group {
+            kind: Kind::Consumer,
+            protocol,
+            has_members: true,
+            has_had_members: true,
+            offsets: None,
+        };
+        let all = [("counter", Protocol::Streams), ("reader", Protocol::Other)];
+        let groups = Groups(all.map(|(name, it)| (name.to_owned(), group(it))).into());
+        let mut status = SyncStatus::default();
+        groups.check(&Bounds::new(), &mut status);
+        assert_eq!(status.notes.len(), 1);
+        assert!(status.notes[0].contains("does not have: counter. "));
+    }
+}

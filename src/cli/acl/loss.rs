@@ -35,6 +35,8 @@ struct Situation {
     config: AuthorizerConfig,
     acls: Vec<Acl>,
     are_groups_off: bool,
+    /// The cluster has not told this user its super users.
+    are_rules_unknown: bool,
     /// Whoever runs the command, if that is known.
     user: Option<Person>,
 }
@@ -81,6 +83,17 @@ pub(crate) fn of_other_groups<'a>(acls: impl Iterator<Item = &'a Acl>) -> Option
 
 fn is_deny(acl: &Acl) -> bool {
     acl.permission == Permission::Deny
+}
+
+/// The resource of this name and of the ACL's type, if requests can concern such a resource.
+fn resource_of<'a>(acl: &Acl, name: &'a str) -> Option<Resource<'a>> {
+    match acl.resource_type {
+        ResourceType::Topic => Some(Resource::Topic(name)),
+        ResourceType::Group => Some(Resource::Group(name)),
+        ResourceType::TransactionalId => Some(Resource::TransactionalId(name)),
+        ResourceType::Cluster => Some(Resource::Cluster),
+        ResourceType::DelegationToken | ResourceType::User => None,
+    }
 }
 
 impl Person {
@@ -130,9 +143,11 @@ impl Situation {
             user: client
                 .user()
                 .map(|it| Person::user(&principal::of_user(it))),
+            are_rules_unknown: true,
             ..Self::default()
         };
         if let Ok(Some((status, _))) = access::read(&answer) {
+            situation.are_rules_unknown = false;
             situation.are_groups_off = !status.has_groups;
             situation.config = AuthorizerConfig {
                 super_users: status.super_users.into_iter().collect_tree(),
@@ -256,14 +271,15 @@ impl<'a> Comparison<'a> {
 
     /// Tries the operation and the resource of `right` for somebody to whom `acls` apply.
     fn try_right(&mut self, acls: &[&Acl], right: &Acl, loser: &str) {
-        let name = right.name.as_str();
-        let resource = match right.resource_type {
-            ResourceType::Topic => Resource::Topic(name),
-            ResourceType::Group => Resource::Group(name),
-            ResourceType::TransactionalId => Resource::TransactionalId(name),
-            ResourceType::Cluster => Resource::Cluster,
-            ResourceType::DelegationToken | ResourceType::User => return,
+        let Some(shown) = resource_of(right, &right.name) else {
+            return;
         };
+        // An ACL for the prefix's own name says nothing about the longer names.
+        let longer = format!("{}\0", right.name);
+        let is_prefix = right.pattern_type == PatternType::Prefixed;
+        let resource = resource_of(right, &longer)
+            .filter(|_| is_prefix)
+            .unwrap_or(shown);
         let Some(person) = Person::matching(acls) else {
             return;
         };
@@ -286,14 +302,12 @@ impl<'a> Comparison<'a> {
         } else {
             *first
         };
-        let prefix = if right.pattern_type == PatternType::Prefixed {
-            "*"
-        } else {
-            ""
-        };
+        let prefix = if is_prefix { "*" } else { "" };
+        let host = acls.iter().find(|it| it.host != WILDCARD);
+        let origin = host.map_or_default(|it| format!(" from {}", it.host));
         self.losers.insert(loser.to_owned());
         self.rights
-            .insert(format!("{operation} on {resource}{prefix}"));
+            .insert(format!("{operation} on {shown}{prefix}{origin}"));
     }
 
     /// Whether anybody whom the cluster names may manage users and ACLs.
@@ -327,9 +341,11 @@ impl<'a> Comparison<'a> {
             add("you lose some of your own rights");
         }
         if self.has_administrator(&self.before) && !self.has_administrator(&self.after) {
-            add(
-                "the last administrator loses the right to manage users and ACLs: you will need a user in super.users, or --secret-file",
-            );
+            add(if self.situation.are_rules_unknown {
+                "no ACL then lets anybody manage users and ACLs, and whether the cluster has a super user is unknown"
+            } else {
+                "the last administrator loses the right to manage users and ACLs: you will need a user in super.users, or --secret-file"
+            });
         }
         all
     }
@@ -393,6 +409,12 @@ mod tests {
                 "",
                 "+Group:g All p.*",
                 "Group:g: All on Topic:p.*",
+            ),
+            (
+                "+User:a Read t, +User:a Read t*",
+                "",
+                "+User:a Read t*",
+                "User:a: Read on Topic:t*",
             ),
             ("+User:a Read t", "+User:b Read t", "", ""),
             ("+User:a Read t", "-User:b Read t", "", ""),

@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::Result;
 use ottla_client::{Client, ClientError, HostPort, Security, if_denied};
 use ottla_telemetry::problems::{Code, Problem};
+use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -150,13 +151,24 @@ async fn look(options: &mut Options, security: &Arc<Security>) -> (Verdict, bool
     }
     let cause = unreachable.as_ref().and_then(anyhow::Error::downcast_ref);
     let is_login_refused = matches!(cause, Some(ClientError::Login { .. }));
-    let message = unreachable.as_ref().map(message).unwrap_or_default();
-    let problem = Problem::new(
+    let is_denied = matches!(
+        cause,
+        Some(ClientError::Refused {
+            code: ErrorCode::ClusterAuthorizationFailed,
+            ..
+        })
+    );
+    let message = unreachable.as_ref().map_or_default(message);
+    let mut problem = Problem::new(
         Code::ClusterUnreachable,
         format!("{message}{}", if_denied(&message)),
     );
+    if is_denied {
+        problem = problem.with_cure("log in as a user who has Describe on the cluster");
+    }
     let mut verdict = Verdict::default();
     verdict.add_error(problem.affecting("address", &options.bootstrap));
+    verdict.is_unknown = is_denied;
     (verdict, is_login_refused)
 }
 
@@ -191,7 +203,7 @@ impl Report for Health {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
         if self.healthy {
             writeln!(out, "healthy")
-        } else if self.verdict.is_unknown() {
+        } else if self.verdict.is_unknown {
             writeln!(out, "unknown: {}", self.verdict.missing.join("; "))
         } else {
             writeln!(out, "unhealthy: {}", self.verdict.missing.join("; "))

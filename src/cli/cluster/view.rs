@@ -67,15 +67,14 @@ pub(super) struct Verdict {
     pub(super) missing: Vec<String>,
     #[serde(flatten)]
     pub(super) listing: Listing,
+    /// Whether the only thing that is missing is a permission of this user.
+    #[serde(skip)]
+    pub(super) is_unknown: bool,
 }
 
 impl Verdict {
-    /// Whether the only errors are ones that this user may not see.
-    pub(super) fn is_unknown(&self) -> bool {
-        self.missing == [HIDDEN_ERRORS]
-    }
-
     pub(super) fn add_error(&mut self, problem: Problem) {
+        self.is_unknown = false;
         self.missing.push(problem.message.clone());
         self.listing.problems.insert(0, problem);
     }
@@ -286,10 +285,15 @@ impl View {
                 _ => {}
             }
         }
-        if missing.is_empty() && listing.not_checked.iter().any(|it| it.hides_errors) {
+        let is_unknown = missing.is_empty() && listing.not_checked.iter().any(|it| it.hides_errors);
+        if is_unknown {
             missing.push(HIDDEN_ERRORS.to_owned());
         }
-        Verdict { missing, listing }
+        Verdict {
+            missing,
+            listing,
+            is_unknown,
+        }
     }
 
     /// Says what the partitions without a leader wait for. `hanging` are the live brokers that hang.
@@ -340,7 +344,7 @@ impl View {
                 "node",
                 &quorum.absent_controllers(),
             ));
-        } else {
+        } else if self.quorum.is_some() || self.controller.is_none() {
             let reason = optional(self.lost_majority.as_ref().map(|it| format!(": {it}")));
             seen.push(Problem::new(
                 Code::QuorumNoLeader,

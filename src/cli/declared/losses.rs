@@ -47,6 +47,16 @@ pub(super) async fn of_plan(
         let message = format!("{} can then no longer log in", listed(&users));
         all.push(Loss::Access.of_exactly(users.len(), message));
     }
+    let narrowed = names(steps, |it| {
+        matches!(it.action, Action::RemovePassword(_)) && it.effect != Effect::Delete
+    });
+    if !narrowed.is_empty() {
+        let message = format!(
+            "{} can then no longer log in with the removed mechanism",
+            listed(&narrowed)
+        );
+        all.push(Loss::Access.of_exactly(narrowed.len(), message));
+    }
     let added = acls(steps, &Action::AddAcl);
     all.extend(loss::consequences(client, &added, &acls(steps, &Action::RemoveAcl)).await);
     let mut edits = steps
@@ -72,7 +82,7 @@ pub(super) async fn of_plan(
 
 /// Topics with the same edits are surveyed together.
 async fn of_settings(client: &Client, steps: &[Step]) -> Vec<Consequence> {
-    let mut all = Vec::new();
+    let mut of_cluster = Vec::new();
     let mut topics_by_edits = BTreeMap::<_, Vec<_>>::new();
     for step in steps.iter().filter(|it| it.action == Action::Configure) {
         let edits: Vec<_> = step
@@ -82,14 +92,16 @@ async fn of_settings(client: &Client, steps: &[Step]) -> Vec<Consequence> {
             .collect();
         match &step.id {
             Id::Topic(name) => topics_by_edits.entry(edits).or_default().push(name.clone()),
-            Id::Settings => {
-                all.extend(expiry::consequences(client, Level::Cluster, &[], &edits).await);
-            }
+            Id::Settings => of_cluster.extend(edits),
             _ => {}
         }
     }
+    let edited: Vec<_> = topics_by_edits.values().flatten().cloned().collect();
+    let mut all = expiry::consequences(client, Level::Cluster, &edited, &of_cluster).await;
     for (edits, topics) in topics_by_edits {
-        all.extend(expiry::consequences(client, Level::Topic, &topics, &edits).await);
+        all.extend(
+            expiry::consequences_beside(client, Level::Topic, &topics, &edits, &of_cluster).await,
+        );
     }
     all
 }

@@ -216,9 +216,11 @@ pub(super) async fn offset_counts(
     let mut groups = complete(client).await?;
     groups.retain(|it| names.contains(&it.group));
     let offsets = offsets_of(client, &groups).await?;
+    // A coordinator leaves out the offsets of hidden topics.
+    let is_complete = !access::hides_topics(client).await;
     let counts = groups.into_iter().map(|one| {
         let count = offsets.get(&one.group).map(|it| it.len() as u64);
-        (one.group, count)
+        (one.group, count.filter(|_| is_complete))
     });
     Ok(counts.collect())
 }

@@ -172,7 +172,9 @@ async fn conclude(client: &mut Client, mut reset: Reset, format: OutputFormat) -
             .as_ref()
             .filter(|_| format == OutputFormat::Table || outcome.is_err())
         {
-            say(&format!("to put the previous offsets back, run: {undo}"));
+            say(&format!(
+                "to put the previous offsets back, run this with the same connection flags: {undo}"
+            ));
         }
         outcome?;
     }
@@ -389,8 +391,9 @@ impl Reset {
 
     fn consequence(&self) -> Option<Consequence> {
         let distances = || {
-            self.replaced()
-                .map(|(one, before)| one.after.saturating_sub(before))
+            self.replaced().map(|(one, before)| {
+                one.after - before.max(one.log_start_offset).min(one.log_end_offset)
+            })
         };
         let total = |sign| {
             distances()
@@ -414,13 +417,27 @@ impl Reset {
             .replaced()
             .map(|(one, before)| format!("{},{},{before}", one.topic, one.partition));
         let lines: Vec<_> = lines.collect();
-        let arguments = last_arguments(std::slice::from_ref(&self.group));
-        (!lines.is_empty()).then(|| {
-            format!(
-                "printf '%s\\n' {} | ottla group import-offsets --execute {arguments} -",
-                lines.join(" ")
-            )
-        })
+        if lines.is_empty() {
+            return None;
+        }
+        let group = last_arguments(std::slice::from_ref(&self.group));
+        let lines = lines.join(" ");
+        let import =
+            format!("printf '%s\\n' {lines} | ottla group import-offsets --execute {group} -");
+        let added = self
+            .partitions
+            .iter()
+            .filter(|one| one.error.is_none() && one.before.is_none());
+        let added: Vec<_> = added
+            .map(|one| format!("--topic={}:{}", one.topic, one.partition))
+            .collect();
+        if added.is_empty() {
+            return Some(import);
+        }
+        Some(format!(
+            "{import} && ottla group delete-offsets --yes {} {group}",
+            added.join(" ")
+        ))
     }
 }
 

@@ -1,10 +1,11 @@
 //! Counts the records that a change of settings makes due for deletion.
 
 mod limits;
+mod side_effects;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_client::{At, Client, Metadata, Topics};
+use ottla_client::{At, Broker, Client, Metadata, Topics};
 use ottla_config::topic_keys;
 use ottla_telemetry::clock;
 use ottla_telemetry::listing::listed;
@@ -26,30 +27,42 @@ const TOPICS_PER_REQUEST: usize = 1000;
 /// The topics to which a change applies stricter limits.
 #[derive(Default)]
 struct Affected {
-    by_limit: BTreeMap<Limit, Vec<String>>,
+    by_limit: BTreeMap<Limit, BTreeSet<String>>,
     /// Whether the user may not see some topics or their settings.
     is_incomplete: bool,
 }
 
-/// The consequences of `edits`. A change of the brokers' settings names no `topics`.
+/// The consequences of `edits`. A change of the brokers' settings concerns all topics except `topics`.
 pub(crate) async fn consequences(
     client: &Client,
     level: Level,
     topics: &[String],
     edits: &[Edit<'_>],
 ) -> Vec<Consequence> {
-    if !edits.iter().any(|it| it.may_shorten(level)) {
-        return Vec::new();
+    consequences_beside(client, level, topics, edits, &[]).await
+}
+
+/// The same if the cluster's defaults change at the same time.
+pub(crate) async fn consequences_beside(
+    client: &Client,
+    level: Level,
+    topics: &[String],
+    edits: &[Edit<'_>],
+    of_cluster: &[Edit<'_>],
+) -> Vec<Consequence> {
+    let mut all = side_effects::of(client, level, topics, edits).await;
+    let may_shorten = |level, edits: &[Edit<'_>]| edits.iter().any(|it| it.may_shorten(level));
+    if !may_shorten(level, edits) && !may_shorten(Level::Cluster, of_cluster) {
+        return all;
     }
     let found = survey(client, async |client| {
-        let metadata = match level {
-            Level::Topic => extent::metadata_of(client, topics).await?,
-            Level::Broker(_) | Level::Cluster => client.metadata(Topics::All).await.ok()?,
-        };
-        Some((affected(client, &metadata, level, edits).await?, metadata))
+        let metadata = concerned(client, level, topics).await?;
+        Some((
+            affected(client, &metadata, level, edits, of_cluster).await?,
+            metadata,
+        ))
     })
     .await;
-    let mut all = Vec::new();
     if let Some((affected, metadata)) = &found {
         for (limit, names) in &affected.by_limit {
             let partitions = partitions_of(metadata, names, level);
@@ -67,40 +80,60 @@ pub(crate) async fn consequences(
     all
 }
 
+async fn concerned(client: &mut Client, level: Level, topics: &[String]) -> Option<Metadata> {
+    if level == Level::Topic {
+        return extent::metadata_of(client, topics).await;
+    }
+    let mut metadata = client.metadata(Topics::All).await.ok()?;
+    for name in topics {
+        metadata.topics.remove(name);
+    }
+    Some(metadata)
+}
+
 async fn affected(
     client: &mut Client,
     metadata: &Metadata,
     level: Level,
     edits: &[Edit<'_>],
+    of_cluster: &[Edit<'_>],
 ) -> Option<Affected> {
+    let mut errors = metadata.topics.values().map(|it| it.error);
     let mut affected = Affected {
-        is_incomplete: level != Level::Topic && access::hides_topics(client).await,
+        is_incomplete: errors.any(|it| it == ErrorCode::TopicAuthorizationFailed)
+            || level != Level::Topic && access::hides_topics(client).await,
         ..Affected::default()
     };
-    // Only a broker itself knows the defaults in its file.
-    let mut describer = match level {
-        Level::Broker(id) => client.only(metadata.brokers.get(&id)?.address.clone()),
-        Level::Topic | Level::Cluster => client.clone(),
+    // Only a broker itself knows its own defaults. A topic's own value replaces them all.
+    let is_inherited = !of_cluster.is_empty() || edits.iter().any(|it| it.value.is_none());
+    let only = |broker: &Broker| client.only(broker.address.clone());
+    let describers: Vec<_> = match level {
+        Level::Topic if !is_inherited => vec![client.clone()],
+        Level::Broker(id) => vec![only(metadata.brokers.get(&id)?)],
+        Level::Topic | Level::Cluster => metadata.brokers.values().map(only).collect(),
     };
     let existing = metadata
         .topics
         .iter()
         .filter(|(_, it)| !it.error.is_error());
     let names: Vec<_> = existing.map(|(name, _)| name.clone()).collect();
-    for names in names.chunks(TOPICS_PER_REQUEST) {
+    let parts = describers
+        .iter()
+        .flat_map(|broker| names.chunks(TOPICS_PER_REQUEST).map(move |it| (broker, it)));
+    for (broker, names) in parts {
         let request = DescribeConfigsRequest {
             include_synonyms: true,
             ..configs::request_for(Kind::Topic, names, &KEYS.map(|it| it.key.name))
         };
-        let answer = describer.call_any(&request).await.ok()?;
+        let answer = broker.clone().call_any(&request).await.ok()?;
         for topic in answer.decode().ok()?.results {
             if topic.error_code.is_error() {
                 affected.is_incomplete |= topic.error_code != ErrorCode::UnknownTopicOrPartition;
                 continue;
             }
-            for limit in layers(&topic.configs).stricter_limits(level, edits) {
+            for limit in layers(&topic.configs).stricter_limits(level, edits, of_cluster) {
                 let topics = affected.by_limit.entry(limit).or_default();
-                topics.push(topic.resource_name.to_string());
+                topics.insert(topic.resource_name.to_string());
             }
         }
     }
@@ -130,7 +163,7 @@ fn layers(entries: &[DescribeConfigsResourceResult<'_>]) -> Layers {
     layers
 }
 
-fn partitions_of(metadata: &Metadata, names: &[String], level: Level) -> Vec<Name> {
+fn partitions_of(metadata: &Metadata, names: &BTreeSet<String>, level: Level) -> Vec<Name> {
     let mut partitions = Vec::new();
     for (name, topic) in names
         .iter()
@@ -156,6 +189,8 @@ async fn count(
     let mut cuts = BTreeMap::new();
     let mut sizes = log_dirs::Sizes::new();
     match limit {
+        // Without a lag, the cleaner ignores the timestamps, even those of the future.
+        Limit::Compaction(0) => cuts.clone_from(&ends),
         Limit::Age(ms) | Limit::Compaction(ms) => {
             let moment = clock::wall().as_millis().saturating_sub(ms).max(0);
             cuts = extent::offsets(client, partitions, At::TimestampMs(moment)).await;

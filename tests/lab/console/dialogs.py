@@ -17,8 +17,8 @@ from lab.console.shop import cli, string
 from lab.monitoring import Lab
 from lab.proof import check
 
-#: The nodes need this setting, so that a transaction can hang.
-UNVERIFIED_TRANSACTIONS = "transaction.partition.verification.enable=false"
+#: With these settings, a client of a few lines can leave a transaction hanging.
+HANGING_TRANSACTIONS = "transaction.partition.verification.enable=false", "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512,PLAIN"
 TRANSACTIONAL = 0x10
 PRODUCER_IDS = itertools.count(5000)
 
@@ -53,7 +53,7 @@ def begin_hanging_transaction(lab: Lab, topic: str) -> None:
     login = f"\0admin\0{ADMIN_PASSWORD}".encode()
     for key, version, body in (17, 1, string(b"PLAIN")), (36, 0, struct.pack(">i", len(login)) + login):
         client.send(key, version, body)
-        check(client.answer().take("h") == (0,), "the login has failed")
+        check(client.answer().take("h") == 0, "the login has failed")
     records = base64.b64decode(batch(time=int(time.time() * 1000), producer=next(PRODUCER_IDS), epoch=0, sequence=0, attributes=TRANSACTIONAL))
     client.send(0, 3, string(b"late") + struct.pack(">hi", -1, 10_000) + wire.on(topic, 0) + struct.pack(">i", len(records)) + records)
     check(client.produced()[0] == 0, "the record was refused")

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::secured::secured;
 use super::{GROUPS, numbers};
-use crate::lab::Lab;
+use crate::lab::{Lab, until_answer};
 
 /// The kind and the count of each consequence.
 fn losses(report: &Value) -> Value {
@@ -49,8 +49,15 @@ fn a_dry_run_counts_what_the_change_destroys() {
             "topic alter t --set cleanup.policy=compact",
             json!([["records", 100]]),
         ),
-        ("apply short.toml", json!([["records", 60]])),
+        (
+            "apply short.toml --allow shorter-retention",
+            json!([["records", 60]]),
+        ),
         ("topic trim t --all", json!([["records", 100]])),
+        (
+            "topic alter __consumer_offsets --set cleanup.policy=delete",
+            json!([["offsets", null]]),
+        ),
         ("topic delete t", json!([["records", 100]])),
         ("group delete g", json!([["offsets", 1]])),
         ("group delete-offsets g --topic t", json!([["offsets", 1]])),
@@ -74,6 +81,76 @@ fn a_dry_run_counts_what_the_change_destroys() {
 }
 
 #[test]
+fn changes_that_lose_records_only_together_or_by_a_detour_are_counted() {
+    let lab = Lab::with(&["delete.topic.retention.free.percent=0"]);
+    lab.run("topic create t gone future -c retention.ms=7d", "");
+    lab.run("produce t", "a");
+    let soon = ottla::clock::wall().as_millis() + 600_000;
+    let record = json!({"value": "a", "timestamp": soon});
+    lab.run("produce future --input json", &record.to_string());
+    lab.run("topic delete gone --yes", "");
+    lab.write(
+        "both.toml",
+        "[settings]\n\"log.retention.ms\" = 1\n[topic.t]\n",
+    );
+    lab.write(
+        "own.toml",
+        "[settings]\n\"log.retention.ms\" = 1\n[topic.heir]\n\"retention.ms\" = \"30d\"\n",
+    );
+    for (line, expected) in [
+        (
+            "apply both.toml --allow shorter-retention",
+            json!([["records", 1]]),
+        ),
+        (
+            "topic alter future --set cleanup.policy=compact",
+            json!([["records", 1]]),
+        ),
+        (
+            "broker config set delete.topic.retention.free.percent=100",
+            json!([["records", null]]),
+        ),
+        (
+            "broker config set delete.topic.retention.free.percent=0",
+            json!([]),
+        ),
+        (
+            "topic alter t --set unclean.leader.election.enable=true",
+            json!([]),
+        ),
+    ] {
+        let report = lab.json(&format!("{line} --dry-run"));
+        assert_eq!(losses(&report), expected, "{line}: {report}");
+    }
+    // The file gives this topic a retention of its own.
+    lab.run("produce heir", "a");
+    let report = lab.json("apply own.toml --allow shorter-retention --dry-run");
+    assert_eq!(losses(&report), json!([]));
+}
+
+#[test]
+fn every_brokers_own_settings_and_leaderless_partitions_count() {
+    let mut lab = Lab::start_three();
+    lab.run("cluster health --wait --brokers 3", "");
+    crate::repair::create(&lab, &[3], &[]);
+    lab.run("produce t", "a");
+    for id in [1, 2] {
+        lab.run(
+            &format!("broker config set --id {id} log.retention.ms=-1"),
+            "",
+        );
+    }
+    let shorter = lab.json("broker config set log.retention.ms=1 --dry-run");
+    assert_eq!(losses(&shorter), json!([["records", 1]]));
+    lab.stop(3);
+    let line = "topic alter t --set unclean.leader.election.enable=true --dry-run";
+    until_answer(
+        || losses(&lab.json(line)),
+        |it| *it == json!([["records", null]]),
+    );
+}
+
+#[test]
 fn a_script_needs_no_consent_and_gets_a_warning() {
     let lab = furnished();
     lab.try_run("topic alter t --set retention.ms=1d", "")
@@ -93,6 +170,13 @@ fn a_count_that_cannot_be_had_is_unknown_and_fails_nothing() {
     let done = lab.try_as("bob", "password", line, "");
     let report = serde_json::from_str(&done.succeeded()).unwrap();
     assert_eq!(losses(&report), json!([["records", null]]));
+
+    // The coordinator does not show the offsets in hidden topics.
+    lab.admin("topic create hidden");
+    lab.admin("group reset-offsets g --topic hidden --to-earliest --execute");
+    lab.admin("acl add --allow bob --group g --operation delete");
+    lab.try_as("bob", "password", "group delete g --yes", "")
+        .assert_said(0, &["an unknown number of offsets"]);
 }
 
 #[test]
@@ -111,14 +195,19 @@ fn an_internal_topic_is_deleted_only_with_its_own_flag() {
 fn a_reset_shows_a_command_that_puts_the_offsets_back() {
     let lab = furnished();
     let before = lab.run("group export-offsets g", "");
-    let reset = lab.json("group reset-offsets g --topic t --to-earliest --execute");
+    lab.run("topic create u", "");
+    let reset = lab.json("group reset-offsets g --topic t --topic u --to-earliest --execute");
     assert_ne!(lab.run("group export-offsets g", ""), before);
     assert_eq!(
         reset["undo"],
-        r"printf '%s\n' t,0,70 | ottla group import-offsets --execute g -"
+        r"printf '%s\n' t,0,70 | ottla group import-offsets --execute g - && ottla group delete-offsets --yes --topic=u:0 g"
     );
     lab.run("group import-offsets --execute g -", "t,0,70\n");
+    lab.run("group delete-offsets --yes --topic=u:0 g", "");
     assert_eq!(lab.run("group export-offsets g", ""), before);
+    lab.run("topic trim t --to-offset 90 --yes", "");
+    lab.try_run("group reset-offsets g --topic t --to-latest", "")
+        .assert_said(0, &["skips up to 10 records"]);
 }
 
 #[test]
@@ -139,19 +228,20 @@ fn a_plan_counts_the_copies_that_it_drops() {
 #[test]
 fn the_loss_of_ones_own_access_and_of_the_last_administrator_is_named() {
     let lab = secured(&[]);
-    for (line, words) in [
-        (
-            "user delete admin",
-            ["your own login", "no user with a password"],
-        ),
-        (
-            "acl add --deny admin --cluster --operation alter",
-            ["your own right", "last administrator"],
-        ),
-    ] {
-        lab.try_admin(&format!("{line} --dry-run"), "")
-            .assert_said(0, &words);
-    }
+    lab.try_admin("user delete admin --dry-run", "")
+        .assert_said(0, &["your own login", "no user with a password"]);
+    lab.try_admin("user create bob", "password").succeeded();
+    lab.admin("acl add --allow bob --cluster --operation all");
+    let line = "acl remove --allow bob --dry-run";
+    lab.try_as("bob", "password", line, "")
+        .assert_said(0, &["your own right to manage users"]);
+    lab.admin("acl add --allow carl --cluster --operation alter,describe");
+    lab.try_admin("user create carl", "password").succeeded();
+    lab.try_as("carl", "password", "acl remove --cluster --dry-run", "")
+        .assert_said(0, &["whether the cluster has a super user is unknown"]);
+    lab.write("bob.toml", "[user.bob]\nmechanisms = [\"SCRAM-SHA-256\"]\n");
+    let narrowed = lab.admin_json("apply bob.toml --allow delete --dry-run");
+    assert_eq!(losses(&narrowed), json!([["access", 1]]));
     let harmless = lab.admin_json("acl add --deny bob --topic t --operation read");
     assert_eq!(losses(&harmless), json!([]));
 }

@@ -26,7 +26,13 @@ fn a_broker_that_reports_nothing_about_itself_passes_no_such_check() {
         let version = header.version;
         match header.api {
             ApiKey::Metadata => fake::metadata(&[(1, address)], &[]).encode(writer, version),
-            ApiKey::DescribeCluster => DescribeClusterResponse::default().encode(writer, version),
+            ApiKey::DescribeCluster => {
+                let cluster = DescribeClusterResponse {
+                    controller_id: 1,
+                    ..DescribeClusterResponse::default()
+                };
+                cluster.encode(writer, version);
+            }
             _ => {
                 let refusal = DescribeConfigsResult {
                     error_code: ErrorCode::InvalidRequest,

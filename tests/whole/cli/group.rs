@@ -227,7 +227,7 @@ fn a_group_with_members_is_shown_with_them_and_left_alone() {
             found["groups"][0]["partitions"].clone()
         },
         |rows| {
-            let rows = rows.as_array().map(Vec::as_slice).unwrap_or_default();
+            let rows = rows.as_array().map_or_default(Vec::as_slice);
             rows.len() == 3 && rows.iter().all(|row| row["lag"] == 0)
         },
     );

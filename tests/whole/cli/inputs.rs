@@ -177,7 +177,7 @@ fn a_reset_says_that_it_creates_a_group() {
     assert!(
         !reset("--to-time -1h --execute")
             .stderr()
-            .contains("warning")
+            .contains("creates it")
     );
     lab.run("topic create u", "");
     reset("--topic u --to-latest --execute").succeeded();

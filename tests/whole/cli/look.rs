@@ -50,10 +50,8 @@ fn find_pages_through_what_matches_in_both_directions() {
         offsets(&lab.json("find t --text K99 --offset start")),
         [99, 199, 299]
     );
-    assert_eq!(
-        lab.json("find t --key none --within 0ms")["timed_out"],
-        true
-    );
+    let late = lab.try_run("find t --key none --within 0ms --json", "");
+    assert!(late.stdout().contains(r#""timed_out": true"#));
     lab.try_run("find t -p 1", "")
         .assert_failed(&["there is no partition 1"]);
 }

@@ -10,6 +10,8 @@ fn what_a_failure_would_stop_is_unknown_beside_hidden_topics() {
     let lab = secured(&[]);
     lab.admin("topic create t");
     lab.try_admin("user create bob", "password").succeeded();
+    let health = lab.try_as("bob", "password", "cluster health", "");
+    assert_eq!((health.code(), &health.stdout()[..8]), (10, "unknown:"));
     lab.admin("acl add --allow bob --cluster --operation describe");
     let status = |flags| {
         let line = format!("cluster status {flags}");

@@ -31,13 +31,13 @@ impl Done {
         self.stdout()
     }
 
-    /// Exit code 1, nothing on the standard output, and a message with all of `words`.
+    /// Exit code 1, and after any warnings an error with all of `words`.
     #[track_caller]
     pub(crate) fn assert_failed(&self, words: &[&str]) {
         let error = self.stderr();
         let error: String = error
             .split_inclusive('\n')
-            .skip_while(|it| it.starts_with("waiting: "))
+            .skip_while(|it| it.starts_with("waiting: ") || it.starts_with("warning: "))
             .collect();
         assert_eq!(self.code(), 1, "{error}");
         assert!(error.starts_with("error: "), "{error}");

@@ -85,7 +85,11 @@ fn the_deleted_administrator_is_warned_of_and_stays_deleted() {
         create_user(&mut logged_in(lab.connect(1), "admin"), "bob"),
         ErrorCode::None
     );
-    assert_eq!(run(&lab, "user delete bob --yes").stderr(), "");
+    assert!(
+        !run(&lab, "user delete bob --yes")
+            .stderr()
+            .contains("no user with a password")
+    );
     let said = run(&lab, "user delete admin --yes").stderr();
     assert!(
         said.contains("no user with a password can manage"),

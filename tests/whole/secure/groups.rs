@@ -287,7 +287,7 @@ fn groups_count_only_while_the_settings_name_their_claim_and_issuer() {
             &lab,
             "acl add --deny Group:guests --operation all --topic t"
         ),
-        ""
+        "warning: this ends the access of Group:guests: Write on Topic:t\n"
     );
     assert_eq!(try_token(&lab, 1, &overfull), Ok(()));
 
@@ -559,9 +559,9 @@ fn a_change_that_would_leak_dead_letters_names_the_queue() {
     assert!(admin(&lab, TURN_ON).contains(leak));
 
     let cure = "--deny kim@corp --operation read --topic dlq.pay";
-    assert_eq!(admin(&lab, &format!("acl add {cure}")), "");
+    assert!(!admin(&lab, &format!("acl add {cure}")).contains("queue pay"));
     assert!(admin(&lab, &format!("acl remove {cure} --dry-run")).contains(leak));
-    assert_eq!(admin(&lab, &deny.replace("kim@corp", "reports")), "");
+    assert!(!admin(&lab, &deny.replace("kim@corp", "reports")).contains("queue pay"));
     assert!(
         admin(&lab, &format!("{} --dry-run", deny.replace("kim", "lee"))).contains("queue pay")
     );

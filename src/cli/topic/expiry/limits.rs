@@ -201,9 +201,16 @@ impl Layers {
         Some(())
     }
 
-    pub(super) fn stricter_limits(&self, level: Level, edits: &[Edit<'_>]) -> Vec<Limit> {
+    pub(super) fn stricter_limits(
+        &self,
+        level: Level,
+        edits: &[Edit<'_>],
+        of_cluster: &[Edit<'_>],
+    ) -> Vec<Limit> {
         let mut after = self.clone();
-        if edits.iter().any(|edit| after.apply(level, edit).is_none()) {
+        let of_cluster = of_cluster.iter().map(|it| (Level::Cluster, it));
+        let mut all = of_cluster.chain(edits.iter().map(|it| (level, it)));
+        if all.any(|(level, edit)| after.apply(level, edit).is_none()) {
             return Vec::new();
         }
         let lowered =
@@ -261,6 +268,7 @@ mod tests {
         layers.stricter_limits(
             level,
             &[with_value.unwrap_or_else(|| Edit::new(edit, None))],
+            &[],
         )
     }
 

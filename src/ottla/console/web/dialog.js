@@ -8,7 +8,7 @@ import { run } from "./api.js";
 import { button, fill, h, notice, remarksOf, row, sentence } from "./dom.js";
 import { valuesOf } from "./form.js";
 import { capitalized, clip, reason } from "./format.js";
-import { Refusal, Unanswered } from "./node.js";
+import { Unanswered } from "./node.js";
 
 /** @import { Flags } from "./api.js" */
 /** @import { Child } from "./dom.js" */
@@ -37,7 +37,9 @@ import { Refusal, Unanswered } from "./node.js";
 
 /** Longer than the gap of a double click, in milliseconds. */
 const SETTLING = 700;
-const MAY_HAVE_HAPPENED = "The node's answer was lost, so this may have happened all the same. Check before you repeat it.";
+/** A command that fails after this many milliseconds may have given up on the answer of another node. */
+const COMMAND_TIMEOUT = 3000;
+const MAY_HAVE_HAPPENED = "This may have happened all the same, so check before you repeat it.";
 
 /** The form was edited, sent again or closed, so its preview no longer counts. */
 class Abandoned extends Error {}
@@ -140,12 +142,12 @@ export function dialog({ title, action, danger, doomed, again, flags = {}, forge
         accept.hidden = true;
       },
       async change(...command) {
-        const report = await awaited(run(...command)).catch((error) => {
-          const isLost = error instanceof Unanswered || (error instanceof Refusal && error.status >= 500);
-          update({ hasChanged: isLost });
-          throw error instanceof Unanswered ? new Error(MAY_HAVE_HAPPENED) : error;
+        signal.throwIfAborted();
+        const began = Date.now();
+        const report = await awaited(run(...command).finally(() => update({ hasChanged: true }))).catch((error) => {
+          if (error instanceof Unanswered) throw new Error(`The node's answer was lost. ${MAY_HAVE_HAPPENED}`);
+          throw Date.now() - began < COMMAND_TIMEOUT ? error : new Error(`${reason(error)}. ${MAY_HAVE_HAPPENED}`);
         });
-        update({ hasChanged: true });
         said = [];
         showRemarks(report);
         fill(effects);
@@ -160,7 +162,12 @@ export function dialog({ title, action, danger, doomed, again, flags = {}, forge
   }
 
   /** @param {unknown} error */
-  const report = (error) => error instanceof Abandoned || fill(trouble, inOwnWords(reason(error)));
+  function report(error) {
+    if (error instanceof Abandoned) return;
+    const text = inOwnWords(reason(error));
+    if (node.open) fill(trouble, text);
+    else dispatchEvent(new CustomEvent("remarks", { detail: [`${title}: ${text}`] }));
+  }
 
   async function act() {
     abandon();
