@@ -35,7 +35,7 @@ def executable(path: str) -> str:
 
 def plots() -> None:
     """Restarts the benchmark under an interpreter that has Matplotlib, so it must come before any other work."""
-    use_python(venv("plots", "matplotlib==3.10.*"))
+    use_python(venv("plots", "matplotlib==3.11.*"))
 
 
 def cc(program: str, source: Path, *options: object) -> None:

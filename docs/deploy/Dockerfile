@@ -1,5 +1,5 @@
 # Build from the root of the repository: docker build -f docs/deploy/Dockerfile -t ottla .
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /src
 COPY . .
 RUN cargo build --profile dist --locked --bin ottla

@@ -70,9 +70,7 @@ impl Levels {
 
 /// Judges a history.
 pub fn check(history: &History) -> Verdict {
-    let levels = Levels::of(history)
-        .map(|levels| levels.0)
-        .unwrap_or_default();
+    let levels = Levels::of(history).map_or_default(|levels| levels.0);
     let verdict = log::check_with(history, Rules::default(), |facts| {
         let mut found = transactions::find(facts, history);
         found.extend(consumed_twice(facts));

@@ -101,7 +101,7 @@ impl Remains {
         }
 
         let last = history.last().map(|entry| entry.id).or(base);
-        let membership = membership.map(Membership::from).unwrap_or_default();
+        let membership = membership.map_or_default(Membership::from);
         let members = membership.nodes().map(|(id, it)| (*id, it.clone()));
         Ok(Self {
             last: last.map(|id| (Term(id.term), LogIndex(id.index))),

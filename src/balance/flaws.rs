@@ -243,7 +243,7 @@ pub struct Inspection<'a> {
 
 impl<'a> Inspection<'a> {
     fn terms(self, id: BrokerId) -> Terms {
-        self.places.get(&id).map(|it| it.terms).unwrap_or_default()
+        self.places.get(&id).map_or_default(|it| it.terms)
     }
 
     /// The flaws of a move from the brokers `old` to `new`, from the mildest on.

@@ -34,10 +34,7 @@ const STORAGE_WAIT_TIMEOUT: Duration = Duration::from_millis(300);
 /// or no thread becomes free in time.
 pub async fn answer(broker: Arc<Broker>, body: &[u8]) -> Vec<u8> {
     let backlogs = async { look_up(broker, backlog::decode_call(body)?).await }.await;
-    backlogs
-        .as_deref()
-        .map(backlog::encode_answer)
-        .unwrap_or_default()
+    backlogs.as_deref().map_or_default(backlog::encode_answer)
 }
 
 /// Returns the backlog for each consumer position (a partition and an offset). `None` if no thread

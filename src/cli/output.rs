@@ -207,7 +207,7 @@ pub(crate) fn partial(sum: u64, missing: usize, format: fn(u64) -> String) -> St
 
 /// Formats an optional value. `None` gives an empty string, which a table prints as `-`.
 pub(crate) fn optional<T: fmt::Display>(value: Option<T>) -> String {
-    value.map(|value| value.to_string()).unwrap_or_default()
+    value.map_or_default(|value| value.to_string())
 }
 
 #[cfg(test)]

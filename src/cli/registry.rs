@@ -80,7 +80,7 @@ impl Registry {
         target: &str,
         body: Option<Value>,
     ) -> Result<Value> {
-        let body = body.map(|it| it.to_string()).unwrap_or_default();
+        let body = body.map_or_default(|it| it.to_string());
         let (status, answer) = match self {
             Self::Own(client) => {
                 Box::pin(client.call_registry(method.as_str(), target, body.as_bytes()))

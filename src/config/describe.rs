@@ -222,7 +222,7 @@ fn shown(
     let is_sensitive = key.is_sensitive();
     let synonyms = answers.into_iter().map(|answer| Synonym {
         name: answer.name,
-        value: Some(answer.text).filter(|_| !is_sensitive),
+        value: (!is_sensitive).then_some(answer.text),
         source: answer.source,
     });
     ConfigEntry {

@@ -103,8 +103,7 @@ impl RemoteConfig {
         let source = self.source.clone();
         let clouds = [&self.url, &source.url]
             .map(|url| Some(url.as_ref()?.split_once("://")?.0).filter(|it| *it != "file"));
-        let own =
-            Some(self).filter(|_| !matches!(clouds, [Some(one), Some(other)] if one != other));
+        let own = (!matches!(clouds, [Some(one), Some(other)] if one != other)).then_some(self);
         // The cluster's own secret key is valid only together with its own access key.
         let own_keys =
             own.filter(|it| source.access_key.is_none() || source.access_key == it.access_key);

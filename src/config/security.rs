@@ -270,9 +270,9 @@ fn first_users(values: &StaticConfig, listeners: &[ListenerSecurity]) -> Vec<(St
         .text(security_keys::SASL_MECHANISM_INTER_BROKER_PROTOCOL.name)
         .and_then(Mechanism::parse);
     let users = values.bitnami_users.as_ref().filter(|_| has_scram);
-    users
-        .map(|users| users.for_scram(matches!(between_brokers, Some(Mechanism::Scram(_)))))
-        .unwrap_or_default()
+    users.map_or_default(|users| {
+        users.for_scram(matches!(between_brokers, Some(Mechanism::Scram(_))))
+    })
 }
 
 /// Resolves the security settings of one listener. If this node has to log in at the same listener

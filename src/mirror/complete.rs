@@ -31,10 +31,9 @@ impl Gaps {
         for topic in topics.iter().filter(|it| it.promotion.is_none()) {
             for one in &topic.partitions {
                 let mut add = |is_lasting, reason, offsets: Option<(i64, i64)>| {
-                    let offsets = offsets
-                        .filter(|(start, end)| start < end)
-                        .map(|(start, end)| format!(" (offsets {start} to {})", end - 1))
-                        .unwrap_or_default();
+                    let offsets = offsets.filter(|(start, end)| start < end).map_or_default(
+                        |(start, end)| format!(" (offsets {start} to {})", end - 1),
+                    );
                     found
                         .entry((is_lasting, reason))
                         .or_default()

@@ -53,8 +53,7 @@ pub(super) fn standing(image: &MetadataImage, name: &str) -> Standing {
     image
         .mirrors()
         .standing(name)
-        .map(|it| Standing::clone(it))
-        .unwrap_or_default()
+        .map_or_default(|it| Standing::clone(it))
 }
 
 /// Returns `new` if it has to be stored: it differs from the stored standing, and the feature level

@@ -233,7 +233,7 @@ impl MemoryBudget {
             (is_beyond || used <= held || after <= self.limit).then_some(after)
         };
         self.used
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, fits)
+            .try_update(Ordering::AcqRel, Ordering::Acquire, fits)
             .is_ok()
     }
 

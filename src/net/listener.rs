@@ -530,7 +530,6 @@ fn sleep_blocking(time: Duration) {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write as _;
     use std::rc::Rc;
     use std::sync::Barrier;
     use std::sync::atomic::AtomicUsize;

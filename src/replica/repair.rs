@@ -358,9 +358,7 @@ impl Replicas {
     /// the log.
     pub fn cleaned_to(&self, replica: &Replica) -> Offset {
         let home = self.home_of(replica);
-        let cleaned_to = home
-            .map(|dir| dir.cleaned_to(log_key(replica.key())))
-            .unwrap_or_default();
+        let cleaned_to = home.map_or_default(|dir| dir.cleaned_to(log_key(replica.key())));
         // Cap the result at the first offset that is missing because of damage. After the repair,
         // compaction restarts from that offset.
         replica

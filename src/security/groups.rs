@@ -138,7 +138,7 @@ impl Groups {
                 "the token's claim {claim:?} is neither a name nor a list of names: check acl.groups.claim"
             ))
         })?;
-        let doubted = found.as_str().map(parts).unwrap_or_default();
+        let doubted = found.as_str().map_or_default(parts);
         Ok(Self::of(&known, &doubted, has_subgroups))
     }
 }

@@ -32,7 +32,7 @@ const REFUSALS: [&str; 6] = [
 pub(crate) enum EndpointError {
     #[error("{error}{advice}")]
     Http { error: HttpError, advice: String },
-    #[error("the server responded with HTTP status {status}{}", known(answer).map(|it| format!(" ({it})")).unwrap_or_default())]
+    #[error("the server responded with HTTP status {status}{}", known(answer).map_or_default(|it| format!(" ({it})")))]
     Status { status: StatusCode, answer: Value },
 }
 

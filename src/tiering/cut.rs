@@ -198,7 +198,7 @@ pub(super) async fn take(agent: &Rc<Agent>, id: u64, step: Step) -> Result<Outco
         Step::Release => match attempt.held.take() {
             Some(held) if held.is_held() => {}
             held if attempt.may_be_partial => {
-                outcome.coordinators = held.map(|it| it.coordinators.clone()).unwrap_or_default();
+                outcome.coordinators = held.map_or_default(|it| it.coordinators.clone());
             }
             _ => {
                 return Err(local_error(

@@ -253,8 +253,7 @@ impl Leader for Partition {
         let own = self
             .excerpt(at..i64::MAX)
             .await
-            .map(|it| it.bytes)
-            .unwrap_or_default();
+            .map_or_default(|it| it.bytes);
         let Some((own, uploaded)) = Excerpt::records(&own).zip(Excerpt::records(chunk)) else {
             return Ok(false);
         };

@@ -140,9 +140,7 @@ impl Unreadable {
                 "put an intact copy of the object back; otherwise save the partition's earlier \
                  records, delete them together with the lost ones by running \
                  `ottla topic trim {} -p {} --to-offset {}`, and run `ottla backup now`",
-                it.key()
-                    .map(|key| agent.topic_name(key.topic))
-                    .unwrap_or_default(),
+                it.key().map_or_default(|key| agent.topic_name(key.topic)),
                 it.partition,
                 it.last_offset + 1
             );

@@ -149,7 +149,7 @@ def tools() -> None:
 
 
 def go_build(program: str, source: Path | str, module: Path = CLIENTS / "go") -> None:
-    # From version 1.21 on, Go fetches the toolchain that go.mod names. Debian 12's own Go is older than that.
+    # Go fetches the toolchain that go.mod names.
     need("go", "golang-go")
     # Inlining and debug information cost compile time, and a driver needs neither.
     options = ["-buildvcs=false", "-gcflags=all=-l -dwarf=false", "-ldflags=-w"]
@@ -184,7 +184,7 @@ def azurite() -> None:
         check(loading in module.read_text(), f"cannot remove the telemetry library from {module}")
         module.write_text(module.read_text().replace(loading, "undefined"))
     need("npm", "nodejs", "npm")
-    package = "azurite@3.37.0"
+    package = "azurite@3.38.0"
     once("azurite", [package], fetch)
 
 

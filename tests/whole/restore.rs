@@ -162,7 +162,7 @@ fn b2_tiered_records_are_copied_out_of_a_prefix_that_is_only_read() {
             .contains("\"inherited_bytes\":0")
     });
     new.run("remote sweep", "");
-    assert!(files(&old.path("store")) == before);
+    assert_eq!(files(&old.path("store")), before);
 
     drop(old);
     new.stop_and_restart(1);

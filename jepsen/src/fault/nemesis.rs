@@ -329,7 +329,7 @@ impl Nemesis {
                 Role::Leader(key) => view.leader(Key(key)).into_iter().collect(),
                 Role::Follower(key) => {
                     let known = view.partition(Key(key));
-                    let members = known.map(|known| known.isr.clone()).unwrap_or_default();
+                    let members = known.map_or_default(|known| known.isr.clone());
                     let leader = view.leader(Key(key));
                     let is_follower = |id: &i32| Some(*id) != leader;
                     members.into_iter().filter(is_follower).collect()

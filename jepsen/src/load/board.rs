@@ -244,7 +244,7 @@ impl Board {
     /// The offsets that a group has sent and had acknowledged, by partition.
     pub(super) fn offsets(&self, group: usize) -> BTreeMap<i32, Progress> {
         let group = self.groups.get(group);
-        group.map(|group| group.offsets.clone()).unwrap_or_default()
+        group.map_or_default(|group| group.offsets.clone())
     }
 
     /// The members of a group with the generation of each.

@@ -113,11 +113,7 @@ impl World<'_> {
     pub(super) fn fault(&mut self, node: usize, fault: Fault) {
         let id = broker(node);
         let image = self.quorum.image();
-        let epoch = image
-            .brokers()
-            .find(id)
-            .map(|it| it.epoch)
-            .unwrap_or_default();
+        let epoch = image.brokers().find(id).map_or_default(|it| it.epoch);
         let kind = match fault {
             Fault::Close { port, is_incoming } => {
                 self.links.close(node, port, is_incoming);

@@ -29,7 +29,7 @@ impl World<'_> {
             let key = replica.key();
             let topic = image.topics().by_id(key.topic);
             let partition = topic.and_then(|topic| topic.partition(key.partition));
-            let mut others = partition.map(|it| it.replicas.clone()).unwrap_or_default();
+            let mut others = partition.map_or_default(|it| it.replicas.clone());
             others.retain(|id| *id != broker(node));
             for need in replica.needs() {
                 if let Some(donor) = others.get(self.rng.index(others.len())) {
@@ -177,7 +177,7 @@ impl World<'_> {
         for node in 0..self.nodes.len() {
             let damaged = self.process(node).map(|it| it.replicas.damaged());
             for replica in damaged.into_iter().flatten() {
-                let holes = replica.condition().map(|it| it.holes).unwrap_or_default();
+                let holes = replica.condition().map_or_default(|it| it.holes);
                 if !holes.is_empty() && self.leads(node, replica.key()) {
                     self.tell(|| format!("{} skips {holes:?}", node + 1));
                     for hole in &holes {

@@ -554,7 +554,7 @@ impl<'p> World<'p> {
             return;
         }
         let process = self.nodes.get(node).and_then(|node| node.process.as_ref());
-        let replicas = process.map(Process::all_replicas).unwrap_or_default();
+        let replicas = process.map_or_default(Process::all_replicas);
         for (key, replica) in replicas {
             let now = super::rules::describe_replica(&replica.view());
             if self.replica_descriptions.get(&(node, key)) != Some(&now) {

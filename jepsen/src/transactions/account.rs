@@ -100,7 +100,7 @@ impl Account {
             Datum::Int(2) => TransactionVersion::Two,
             _ => return None,
         };
-        let consumed = field(CONSUMED).map(Datum::items).unwrap_or_default();
+        let consumed = field(CONSUMED).map_or_default(Datum::items);
         let consumed = consumed.iter().filter_map(|one| {
             let [key, from, to] = one.naturals()?;
             Some(Consumed {

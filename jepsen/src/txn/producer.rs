@@ -280,7 +280,7 @@ impl Producer {
             .with_producer_epoch(self.identity.epoch)
             .with_group_id(text(&member.group).into())
             .with_member_id(text(&member.id))
-            .with_generation_id(member.generation)
+            .with_generation_id_or_member_epoch(member.generation)
             .with_topics(vec![topic]);
         self.consumed = consumed;
         let call = Call::new(

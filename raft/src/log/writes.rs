@@ -91,7 +91,7 @@ impl WriteTimer {
         let ended = times
             .ended
             .filter(|at| at.elapsed() < WRITE_DURATIONS_EXPIRE_AFTER);
-        ended.map(|_| times.durations).unwrap_or_default()
+        ended.map_or_default(|_| times.durations)
     }
 
     fn lock_times(&self) -> MutexGuard<'_, WriteTimes> {

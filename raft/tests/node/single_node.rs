@@ -358,7 +358,7 @@ fn commands_larger_than_a_segment_are_durable_and_trigger_snapshots() {
         disk.kill();
         let (raft, journal) = try_start_on_disk(&disk).await.unwrap();
         wait_until_leader(&raft).await;
-        assert!(journal.commands() == commands);
+        assert_eq!(journal.commands(), commands);
     });
 }
 

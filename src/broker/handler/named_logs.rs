@@ -34,7 +34,7 @@ pub(super) fn group_by_topic(
 /// The name of a topic, or an empty string if there is no such topic.
 pub(super) fn topic_name(image: &MetadataImage, topic: Uuid) -> String {
     let topic = find_topic(image, TopicNameOrId::Id(topic));
-    topic.map(|it| it.name().to_string()).unwrap_or_default()
+    topic.map_or_default(|it| it.name().to_string())
 }
 
 /// Returns this broker's replica of a partition. The replica may be the leader or a follower.

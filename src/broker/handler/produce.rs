@@ -271,7 +271,7 @@ fn resolve_request(cx: &Context, body: &Body) -> Result<ResolvedRequest, DecodeE
             });
         }
         let settings = found.ok().and_then(|it| image.topic_overrides(it.id()));
-        let schemas = settings.map(Strategy::required_by).unwrap_or_default();
+        let schemas = settings.map_or_default(Strategy::required_by);
         resolved.topics.push(RequestedTopic { name, id, schemas });
     }
     if !transactional.is_empty() {

@@ -698,10 +698,7 @@ impl Report for Found {
                     .get(format!("{name}_decoded"))
                     .map_or_else(|| stored(name), Value::to_string)
             };
-            let time = record["timestamp"]
-                .as_i64()
-                .map(rfc3339)
-                .unwrap_or_default();
+            let time = record["timestamp"].as_i64().map_or_default(rfc3339);
             table.row([
                 &record["partition"],
                 &record["offset"],

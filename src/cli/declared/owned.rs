@@ -56,7 +56,7 @@ impl Owned {
     }
 
     fn patterns(&self, section: Section) -> &[String] {
-        self.0.get(&section).map(Vec::as_slice).unwrap_or_default()
+        self.0.get(&section).map_or_default(Vec::as_slice)
     }
 
     pub(super) fn has(&self, section: Section) -> bool {

@@ -231,7 +231,7 @@ async fn describe(client: &mut Client, name: &str) -> Result<Option<GroupDescrip
         for row in &mut partitions {
             let found = shared.get(&(row.topic.clone(), row.partition));
             row.lag = found.and_then(|one| one.lag);
-            row.counts = Some(found.map(|one| one.counts).unwrap_or_default());
+            row.counts = Some(found.map_or_default(|one| one.counts));
         }
     }
     // A share group finds the new records by itself, and a reset would skip them.
@@ -290,7 +290,7 @@ async fn mark_partitions_ahead(
 fn lag_of_all(partitions: &[Progress]) -> Option<i64> {
     let lag = |one: &Progress| {
         // A group without an offset has no lag in a partition that was never written to.
-        let nothing = Some(0).filter(|_| one.log_end_offset == Some(0));
+        let nothing = (one.log_end_offset == Some(0)).then_some(0);
         // An offset beyond the end of its log must not reduce the total.
         Some(one.lag.or(nothing)?.max(0))
     };

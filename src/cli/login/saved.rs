@@ -170,7 +170,7 @@ impl SavedLogin {
         }
         let name = &self.profile;
         let reason = failure.or(kept.refusal);
-        let reason = reason.map(|it| format!(" ({it})")).unwrap_or_default();
+        let reason = reason.map_or_default(|it| format!(" ({it})"));
         Err(match kept.renewal {
             Some(_) => Shortage::Outage(format!(
                 "the login of profile {name} cannot be renewed at the moment{reason}; if that lasts, run `ottla login --profile {name}`"

@@ -216,7 +216,7 @@ impl Elections {
             let known = metadata.topics.get(&name.0)?.partitions.get(&name.1)?;
             let waiting = waits.get(&name);
             let members = waiting.map_or(&known.isr, |it| &it.members);
-            let hanging = waiting.map(|it| it.wait.hanging()).unwrap_or_default();
+            let hanging = waiting.map_or_default(|it| it.wait.hanging());
             for one in &mut replicas {
                 if one.state == State::Down && hanging.contains(&one.broker) {
                     one.state = State::Offline;
@@ -225,7 +225,7 @@ impl Elections {
             Some(Election {
                 leader: known.leader,
                 leader_epoch: known.leader_epoch,
-                waits_for: waiting.map(|it| it.wait.brokers()).unwrap_or_default(),
+                waits_for: waiting.map_or_default(|it| it.wait.brokers()),
                 most_complete: losses::most_complete(&replicas, members, known.leader_epoch),
                 elected: None,
                 losses: Vec::new(),

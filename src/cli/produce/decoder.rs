@@ -317,8 +317,7 @@ impl Decoder {
             .decoding
             .schemas
             .as_deref()
-            .map(Schemas::sides)
-            .unwrap_or_default();
+            .map_or_default(Schemas::sides);
         for ((side, bytes), has_schema) in [("key", &given.key), ("value", &given.value)]
             .into_iter()
             .zip(has_schema)

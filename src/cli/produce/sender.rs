@@ -355,9 +355,7 @@ impl Sender {
             return Ok(());
         };
         let waits_since = queue.retry(now.saturating_add(RETRY_BACKOFF));
-        let waited = waits_since
-            .map(|since| now.since(since))
-            .unwrap_or_default();
+        let waited = waits_since.map_or_default(|since| now.since(since));
         if waited >= self.sending.delivery_timeout {
             bail!(
                 "writing to partition {partition} timed out after {} s: {why}",
@@ -373,7 +371,7 @@ impl Sender {
             link: Arc::clone(link),
             transactional_id: self.transaction.as_ref().map(|it| it.id.clone()),
             topic: self.sending.topic.clone(),
-            topic_id: topic.map(|topic| topic.id).unwrap_or_default(),
+            topic_id: topic.map_or_default(|topic| topic.id),
             acks: self.sending.acks,
             held: self.client.timeout(),
         };

@@ -111,13 +111,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     let mut outcomes = Outcomes::default();
     for name in planned.as_ref().unwrap_or(&cancelled) {
-        let settled = || {
-            layout
-                .partitions
-                .get(name)
-                .map(Located::settled)
-                .unwrap_or_default()
-        };
+        let settled = || layout.partitions.get(name).map_or_default(Located::settled);
         let (replicas, status) = match continuing.get(name) {
             Some(&(replicas, status)) => (replicas.clone(), status),
             None if cancelled.contains(name) => (

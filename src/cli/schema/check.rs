@@ -86,7 +86,7 @@ pub(super) async fn check(
         }
         Err(error) => return Err(error),
         Ok(_) => {
-            let version = version.map(|it| format!("/{it}")).unwrap_or_default();
+            let version = version.map_or_default(|it| format!("/{it}"));
             let target = format!(
                 "/compatibility/subjects/{}/versions{version}?verbose=true&normalize={normalize}",
                 segment(subject)?

@@ -64,8 +64,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let scope = subject
         .map(segment)
         .transpose()?
-        .map(|it| format!("/{it}"))
-        .unwrap_or_default();
+        .map_or_default(|it| format!("/{it}"));
     let mut changes = [
         (
             "mode",

@@ -83,8 +83,7 @@ impl<'a> Accounts<'a> {
         let Some(path) = &named.or_else(|| self.jvm.jaas_file()) else {
             return Ok(self
                 .bitnami
-                .map(|users| users.options(self.role))
-                .unwrap_or_default());
+                .map_or_default(|users| users.options(self.role)));
         };
         let own = format!("{}.{SERVER_SECTION}", self.listener.to_ascii_lowercase());
         let options = jaas::File::read(path)?.options(

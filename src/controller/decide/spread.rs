@@ -103,7 +103,7 @@ pub fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
     planned.map(drop).map_err(|error| {
         let row = situation.rows.get(error.partition);
         AlterConfigsError::NoRoom {
-            partition: row.map(ToString::to_string).unwrap_or_default(),
+            partition: row.map_or_default(ToString::to_string),
             factor: error.factor,
             there: error.there,
         }

@@ -180,9 +180,7 @@ impl ClassicGroup {
             member: member.details.member.clone(),
             instance: member.details.instance.clone(),
             client: member.details.client.clone(),
-            metadata: stable
-                .map(|it| member.details.metadata(it))
-                .unwrap_or_default(),
+            metadata: stable.map_or_default(|it| member.details.metadata(it)),
             assignment: member.details.assignment.clone(),
         });
         Described {

@@ -270,7 +270,7 @@ impl SourceTopic {
 }
 
 fn describe_value_change(key: &str, old: Option<&String>, new: Option<&String>) -> String {
-    let was = old.map(|old| format!(" (was {old})")).unwrap_or_default();
+    let was = old.map_or_default(|old| format!(" (was {old})"));
     match new {
         Some(new) => format!("set {key}={new}{was}"),
         None => format!("delete {key}{was}"),

@@ -114,8 +114,7 @@ pub(super) async fn call(
         target: request
             .uri
             .path_and_query()
-            .map(ToString::to_string)
-            .unwrap_or_default(),
+            .map_or_default(ToString::to_string),
         body: bytes::Bytes::new(),
     };
     if matches!(*method, Method::POST | Method::PUT) {

@@ -417,7 +417,7 @@ impl ClusterIdentity for DiskIdentity {
         &self,
         incarnation: Option<Uuid>,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let text = incarnation.map(format_cluster_id).unwrap_or_default();
+        let text = incarnation.map_or_default(format_cluster_id);
         for dir in std::iter::once(&self.metadata_dir).chain(&self.dirs) {
             dir.set_note(QUORUM_INCARNATION_KEY, &text)?;
         }

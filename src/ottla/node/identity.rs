@@ -119,9 +119,7 @@ fn inter_broker_endpoint(config: &NodeConfig) -> Option<Endpoint> {
 }
 
 fn inter_broker_address(config: &NodeConfig) -> String {
-    inter_broker_endpoint(config)
-        .map(|it| format_address(&it.host, it.port))
-        .unwrap_or_default()
+    inter_broker_endpoint(config).map_or_default(|it| format_address(&it.host, it.port))
 }
 
 fn format_address(host: &str, port: u16) -> String {

@@ -20,11 +20,7 @@ fn elements<'a>(xml: &'a str, names: &[&str]) -> Option<Vec<(Range<usize>, &'a s
     loop {
         let start = at(reader.buffer_position())?;
         match reader.read_event().ok()? {
-            Event::Start(tag)
-                if names
-                    .iter()
-                    .any(|it| it.as_bytes() == tag.local_name().as_ref()) =>
-            {
+            Event::Start(tag) if names.contains(&tag.local_name().as_ref()) => {
                 let content = reader.read_to_end(tag.name()).ok()?;
                 let content = xml.get(at(content.start)?..at(content.end)?)?;
                 found.push((start..at(reader.buffer_position())?, content));

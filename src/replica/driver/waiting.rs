@@ -122,7 +122,7 @@ impl Driver {
     /// Refuses the requests that have not been started, because this broker no longer leads. They
     /// must not wait for the log, whose disk may hang.
     pub(super) fn refuse_waiting_requests(&mut self) {
-        let held = self.held.take().map(|it| it.requests).unwrap_or_default();
+        let held = self.held.take().map_or_default(|it| it.requests);
         let waiting = std::mem::take(&mut self.waiting.requests);
         self.waiting.bytes = 0;
         self.waiting.is_waiting_for_disk = false;

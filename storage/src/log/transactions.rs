@@ -175,7 +175,7 @@ impl Transactions {
             .crossed_holes
             .iter()
             .find(|doubt| doubt.hole_end == hole.end);
-        doubt.map(|doubt| doubt.open.clone()).unwrap_or_default()
+        doubt.map_or_default(|doubt| doubt.open.clone())
     }
 
     /// Marks the transactions with markers below `high_watermark` as stable. Returns whether the

@@ -212,7 +212,7 @@ fn rebuild_journal_record(
     }
     tracing::warn!(dir = %dir.display(), "the journal does not describe this log, so it is scanned");
     let old = directory.journal.state(key);
-    let of_old = |field: fn(&LogState) -> Offset| old.as_ref().map(field).unwrap_or_default();
+    let of_old = |field: fn(&LogState) -> Offset| old.as_ref().map_or_default(field);
     let line = LogName {
         topic: topic.to_owned(),
         partition,

@@ -89,7 +89,7 @@ impl SegmentCopy {
     pub(super) fn for_joining(size: usize) -> Option<Self> {
         let add = |used: usize| Some(used + size).filter(|sum| *sum <= JOINED_BYTES_MAX);
         JOINED_BYTES
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .ok()?;
         Some(Self {
             buffer: vec![0; size],

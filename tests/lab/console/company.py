@@ -23,7 +23,7 @@ TOKEN_SECONDS = 14
 
 def chosen_providers() -> list[type[Provider]]:
     names = os.environ.get("PROVIDERS", "oidc-provider Keycloak").split()
-    kinds = [kind for kind in (OidcProvider, Keycloak) if kind.kind in names]
+    kinds: list[type[Provider]] = [kind for kind in (OidcProvider, Keycloak) if kind.kind in names]
     check(len(kinds) == len(names), f"PROVIDERS has an unknown name: {names}")
     return kinds
 

@@ -149,7 +149,7 @@ fn a_single_node_with_two_quorum_logs_exits_until_one_is_moved_away() {
     for (one, other) in [(&first, &second), (&second, &first)] {
         start_on(one, other).assert_failed(&[&name(one), &name(other), "`raft` out of"]);
     }
-    assert!([contents(&first), contents(&second)] == before);
+    assert_eq!([contents(&first), contents(&second)], before);
 
     // One directory under two names has only one log, which must stay.
     let link = lab.path("link");

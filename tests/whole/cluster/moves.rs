@@ -219,7 +219,7 @@ fn a_move_between_directories_is_shown_cancelled_and_carried_out() {
     lab.run("reassign verify -", &plan(0));
     lab.run("reassign apply - --wait", &plan(1));
     assert!(paths[1].join("t-0").is_dir() && !paths[0].join("t-0").exists());
-    assert!(lab.run("consume t --from-beginning --exit", "") == records);
+    assert_eq!(lab.run("consume t --from-beginning --exit", ""), records);
 }
 
 /// `--out` refused every existing file, so the command could not be repeated.

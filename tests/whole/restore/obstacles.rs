@@ -45,7 +45,7 @@ fn a_restore_continues_after_the_last_intact_batch_of_the_same_backup() {
     restore(&old, &new, 1, "").succeeded();
     assert!(log(&new).into_values().eq(log(&whole).into_values()));
     new.start_all();
-    assert!(read(&new, "t") == records.concat());
+    assert_eq!(read(&new, "t"), records.concat());
 }
 
 /// The nodes had a file's line break in their passphrase, and `$(cat FILE)` dropped it.

@@ -139,7 +139,7 @@ fn records_of_every_size_come_back_through_tls_as_they_were() {
             ErrorCode::None
         );
     }
-    assert!(consume(&mut client, "t") == values);
+    assert_eq!(consume(&mut client, "t"), values);
 }
 
 /// Java does so after 128 GiB.

@@ -416,8 +416,7 @@ pub(super) fn pick<T: Clone>(choices: &[T], rng: &mut Rng) -> Option<T> {
 pub(super) fn name(value: &impl ValueEnum) -> String {
     value
         .to_possible_value()
-        .map(|value| value.get_name().to_owned())
-        .unwrap_or_default()
+        .map_or_default(|value| value.get_name().to_owned())
 }
 
 fn named<T: ValueEnum>(word: &str) -> Result<T> {

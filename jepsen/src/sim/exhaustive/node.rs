@@ -217,11 +217,7 @@ impl Node {
             }
         }
         self.process = Some(Process {
-            epoch: image
-                .brokers()
-                .find(self.id)
-                .map(|it| it.epoch)
-                .unwrap_or_default(),
+            epoch: image.brokers().find(self.id).map_or_default(|it| it.epoch),
             mount,
             stage: Stage::Running,
             hang: Hang::None,

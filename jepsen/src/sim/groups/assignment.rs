@@ -65,9 +65,7 @@ pub(super) fn subscription(
 /// Decodes an assignment.
 pub(super) fn assigned(bytes: &[u8]) -> Named {
     let said = versioned::decode_known_part::<ConsumerProtocolAssignment<'_>>(bytes);
-    let topics = said
-        .map(|said| said.assigned_partitions)
-        .unwrap_or_default();
+    let topics = said.map_or_default(|said| said.assigned_partitions);
     let partitions = topics.iter().flat_map(|of| {
         let topic: Arc<str> = Arc::from(&*of.topic);
         of.partitions

@@ -134,7 +134,7 @@ impl Group {
     /// The partitions that a member of a consumer group holds.
     pub(super) fn assigned(&self, member: &MemberId) -> Owned {
         let current = self.currents.get(member);
-        current.map(|it| held(it).collect()).unwrap_or_default()
+        current.map_or_default(|it| held(it).collect())
     }
 
     fn own(&mut self, instance: &InstanceId, member: &MemberId) {

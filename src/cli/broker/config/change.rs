@@ -88,7 +88,7 @@ async fn change(values: Vec<(&str, Option<String>)>, options: &Options) -> Resul
     if let Some(broker) = own {
         client = client.only(broker.address.clone());
     }
-    let name = id.map(|id| id.to_string()).unwrap_or_default();
+    let name = id.map_or_default(|id| id.to_string());
     let keys: Vec<_> = values.iter().map(|(key, _)| *key).collect();
     let level = id.map_or(OF_ALL_BROKERS, |_| OF_ONE_BROKER);
     let stored = match configs::entries(&mut client, Kind::Broker, &name).await {

@@ -39,13 +39,7 @@ impl Parser<'_> {
         let mut known = vec!["allow", "deny", "operations", "host", "literal", "owned"];
         known.extend(RESOURCES.map(|(key, _)| key));
         let fields = table.fields(&known)?;
-        let items = |key: &'static str| {
-            fields
-                .get(key)
-                .copied()
-                .map(Node::items)
-                .unwrap_or_default()
-        };
+        let items = |key: &'static str| fields.get(key).copied().map_or_default(Node::items);
         let is_literal = fields.get("literal").map(|it| it.flag()).transpose()? == Some(true);
         let hosts = match fields.get("host") {
             Some(list) => self.hosts(list)?,

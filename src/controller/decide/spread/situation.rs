@@ -87,7 +87,7 @@ impl<'a> Situation<'a> {
         let mut needs = Vec::new();
         for (topic_number, topic) in image.topics().iter().enumerate() {
             let own = image.topic_overrides(topic.id());
-            needs.push(Arc::new(own.map(Needs::new).unwrap_or_default()));
+            needs.push(Arc::new(own.map_or_default(Needs::new)));
             rows.extend(topic.partitions().map(|(index, partition)| Row {
                 topic_number,
                 topic,

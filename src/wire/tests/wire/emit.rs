@@ -260,7 +260,7 @@ impl Emitter<'_> {
             for field in tagged {
                 let tag = field.tag.unwrap_or_default();
                 let guard = condition(field.versions, self.tag_range());
-                let guard = guard.map(|g| format!(" if {g}")).unwrap_or_default();
+                let guard = guard.map_or_default(|g| format!(" if {g}"));
                 let _ = writeln!(
                     out,
                     "                {tag}{guard} => m.{} = {}?,",
@@ -292,7 +292,7 @@ impl Emitter<'_> {
         let tagged: Vec<_> = self.tagged().collect();
         for field in &tagged {
             let present = condition(field.versions, self.own.versions);
-            let present = present.map(|p| format!("{p} && ")).unwrap_or_default();
+            let present = present.map_or_default(|p| format!("{p} && "));
             let _ = writeln!(
                 out,
                 "        let has_{} = {present}{};",

@@ -198,8 +198,7 @@ fn parse_api(module: &str, text: &str) -> Api {
     let words: Vec<_> = lines
         .0
         .first()
-        .map(|(_, _, l)| l.split(' ').collect())
-        .unwrap_or_default();
+        .map_or_default(|(_, _, l)| l.split(' ').collect());
     let (words, is_of_controller) = match &words[..] {
         [head @ .., "controller"] => (head, true),
         words => (words, false),
@@ -237,8 +236,7 @@ fn parse_data(module: &str, text: &str) -> Data {
     let words: Vec<_> = lines
         .0
         .first()
-        .map(|(_, _, line)| line.split(' ').collect())
-        .unwrap_or_default();
+        .map_or_default(|(_, _, line)| line.split(' ').collect());
     let (record, name, valid, flexible) = match words[..] {
         ["record", key, name, valid, "flexible", flexible] => {
             (key.parse().ok(), name, valid, flexible)

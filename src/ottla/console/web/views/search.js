@@ -32,7 +32,7 @@ export function searchForm(query, buttons, schema) {
     select("Transactions", "isolation", [["", "Not aborted"], ["read_committed", "Committed only"], ["read_uncommitted", "All messages"]]),
     select("Max results", "limit", [["", String(PAGE)], ["100", "100"], ["1000", "1,000"]]),
     formatField, schema);
-  const toggle = button("Filters", () => unfold(folded.hidden));
+  const toggle = button("Filters", () => unfold(Boolean(folded.hidden)));
   const line = h("div", { class: "row line" }, input("Key", "key", { placeholder: "Key" }), input("Text anywhere in the message", "text", { placeholder: "Search text" }),
     h("div", { class: "row" }, h("button", { class: "primary" }, "Search"), toggle, buttons));
   const node = h("form", { class: "fields search" }, line, folded);
