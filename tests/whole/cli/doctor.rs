@@ -49,7 +49,7 @@ fn a_broker_that_reports_nothing_about_itself_passes_no_such_check() {
     });
     let said = run_against(&address.to_string(), "doctor", "").succeeded();
     assert!(said.contains("Apache Kafka or an older release"), "{said}");
-    let end = "passed: connection\nno problems found, but some checks could not be made\n";
+    let end = "passed: connection, health\nno problems found, but some checks could not be made\n";
     assert!(said.ends_with(end), "{said}");
 }
 
