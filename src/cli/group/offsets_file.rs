@@ -14,6 +14,9 @@ use ottla_telemetry::listing::listed;
 use super::export::Export;
 use crate::input_file;
 
+/// Each takes a few hundred bytes of memory, however short its line is.
+const ROWS_MAX: usize = 500_000;
+const LINE_BYTES_MAX: usize = 64 << 10;
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 const EXPECTED: &str = "expected TOPIC,PARTITION,OFFSET or GROUP,TOPIC,PARTITION,OFFSET";
 
@@ -121,7 +124,15 @@ fn text_rows(text: &str, remarks: &mut Vec<String>) -> Result<Vec<Row>> {
     let mut columns = None;
     let mut rows = Vec::new();
     for (line, number) in lines {
+        ensure!(
+            number <= ROWS_MAX,
+            "it has more than {ROWS_MAX} lines: split it"
+        );
         let place = format!("line {number}");
+        ensure!(
+            line.len() <= LINE_BYTES_MAX,
+            "{place} is too long; {EXPECTED}"
+        );
         let fields = &fields(line);
         let quotes = line.matches('"').count();
         ensure!(quotes.is_multiple_of(2), "{place}: a quote is not closed");

@@ -20,6 +20,7 @@ const PROPOSED: &str = "Proposed partition reassignment configuration";
 const VERSION: i32 = 1;
 /// Each partition of a plan takes up to a kilobyte while it is checked and reported.
 const PARTITIONS_MAX: usize = 200_000;
+const REPLICAS_MAX: usize = 5 * PARTITIONS_MAX;
 /// The value that leaves the choice of directory to the broker.
 const ANY: &str = "any";
 
@@ -117,9 +118,10 @@ impl PlanFile {
         let (text, _, _) = encoding_rs::UTF_8.decode(bytes);
         let text = text.split_once(PROPOSED).map_or(&*text, |(_, plan)| plan);
         let WithUnknownKeys::<Self>(plan, unknown) = input_file::json(text)?;
+        let replicas: usize = plan.partitions.iter().map(|it| it.replicas.len()).sum();
         ensure!(
-            plan.partitions.len() <= PARTITIONS_MAX,
-            "it has more than {PARTITIONS_MAX} partitions: split it"
+            plan.partitions.len() <= PARTITIONS_MAX && replicas <= REPLICAS_MAX,
+            "it has more than {PARTITIONS_MAX} partitions or {REPLICAS_MAX} replicas: split it"
         );
         ensure!(
             plan.version == VERSION,

@@ -263,11 +263,20 @@ fn retries_that_outlast_the_retention_get_a_warning() {
 }
 
 #[test]
-fn files_beyond_the_limits_are_refused_before_they_are_parsed() {
+fn files_beyond_the_limits_are_refused() {
     let lab = Lab::start();
     lab.write("plan.json", vec![b' '; 33 << 20]);
     lab.try_run("reassign apply plan.json", "")
         .assert_failed(&["32 MiB"]);
+    let replicas = vec![1; 1_000_001];
+    let plan = json!({"partitions": [{"topic": "t", "partition": 0, "replicas": replicas}]});
+    lab.try_run("reassign apply -", &plan.to_string())
+        .assert_failed(&["1000000 replicas"]);
+    let lines = format!("{}t,0,1", "#\n".repeat(500_000));
+    lab.try_run("group import-offsets g -", &lines)
+        .assert_failed(&["500000 lines"]);
+    lab.try_run("group import-offsets g -", &",".repeat(100_000))
+        .assert_failed(&["line 1 is too long"]);
     lab.write("cluster.toml", format!("a = [{}]", "{},".repeat(200_000)));
     lab.try_run("diff cluster.toml", "")
         .assert_failed(&["split it into several"]);
