@@ -12,7 +12,7 @@ use super::world::World;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Faults {
     All,
-    /// Only clean stops, after which a broker may start without its disk.
+    /// Only writes with `acks=all` and clean stops, after which a broker may start without its disk.
     MissingDisks,
     /// Only clean stops and writes with `acks=1`. Every broker starts with its disk.
     CleanStops,
@@ -24,7 +24,7 @@ impl fmt::Display for Faults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::All => "all events",
-            Self::MissingDisks => "clean stops and missing disks",
+            Self::MissingDisks => "clean stops, acks=all and missing disks",
             Self::CleanStops => "clean stops and acks=1",
             Self::LostController => "clean stops, acks=1 and lost controllers",
         })
@@ -145,7 +145,7 @@ pub(super) fn costly(world: &World<'_>, faults: Faults) -> Vec<Event> {
             Local::HandoverWaitEnds,
             Local::DirectoryFails,
         ],
-        Faults::MissingDisks => &[Local::Stop],
+        Faults::MissingDisks => &[Local::Write(Acks::All), Local::Stop],
         Faults::CleanStops | Faults::LostController => &[Local::Write(Acks::Leader), Local::Stop],
     };
     let mut events: Vec<_> = possible(world, local).collect();
