@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_config::agreement::HAS_STORE;
-use ottla_config::broker_keys::{self, MESSAGE_MAX_BYTES};
+use ottla_config::broker_keys;
 use ottla_config::topic_keys::{self, TopicKey};
 use ottla_config::{Overrides, REMOTE_STORAGE_URL, Tiering};
 use ottla_metadata::BrokerId;
@@ -105,7 +105,7 @@ pub struct Terms {
 impl Terms {
     /// `values` are the broker's [`replica_settings`](ottla_config::agreement::replica_settings).
     pub fn new(values: &Overrides, is_undeclared: bool) -> Self {
-        let batch_bytes_max = values.get(MESSAGE_MAX_BYTES.name);
+        let batch_bytes_max = values.get(broker_keys::MESSAGE_MAX_BYTES.name);
         Self {
             limits: Limits::parse(values, Limit::broker_setting),
             batch_bytes_max: batch_bytes_max.and_then(|it| it.parse().ok()),
@@ -182,7 +182,7 @@ impl Flaw {
     /// The broker's setting that causes the flaw.
     pub fn setting(self) -> Option<&'static str> {
         match self {
-            Self::RefusesBatches { .. } => Some(MESSAGE_MAX_BYTES.name),
+            Self::RefusesBatches { .. } => Some(broker_keys::MESSAGE_MAX_BYTES.name),
             Self::NoRack => Some(broker_keys::BROKER_RACK.name),
             Self::Undeclared => None,
             Self::NoStore => Some(REMOTE_STORAGE_URL),

@@ -19,6 +19,7 @@ use super::provider::{SECRET, with_provider};
 use super::sasl::log_in;
 use crate::lab::client::Client;
 use crate::lab::issuer::{AUDIENCE, Issuer};
+use crate::lab::problems::Health as _;
 use crate::lab::records::{
     PRODUCE_VERSION, batch, create_topic, partition_counts, produce, produce_request,
 };
@@ -453,14 +454,13 @@ fn a_token_that_does_not_list_its_groups_gets_every_deny_and_no_allow() {
         }
         lab.write("token", token);
     };
-    let message = || super::issuers::health_of(&lab)["problems"].to_string();
+    let health = || super::issuers::health_of(&lab);
+    let message = || health.until_problem("groups-unknown", "node:").to_string();
     check(json!("kafka, temps"), "joined");
-    assert!(!message().contains("groups-unknown"));
+    assert!(!health().to_string().contains("groups-unknown"));
 
     check(Value::Null, "missing");
-    until_answer(message, |it| {
-        it.contains("groups-unknown") && it.contains("lacks the claim")
-    });
+    assert!(message().contains("lacks the claim"));
     lab.try_run("acl list --token-file token", "")
         .assert_failed(&["acl.groups.claim"]);
     assert_says(lab.node(1), &["denied: ", "every Deny for a group applies"]);
@@ -480,6 +480,8 @@ fn a_token_that_does_not_list_its_groups_gets_every_deny_and_no_allow() {
     }
     check(json!(["kafka"]), "omitted");
     until_answer(message, |it| it.contains("acl.groups.issuers lacks"));
+    admin(&lab, "broker config unset acl.groups.issuers");
+    health.until_cured("groups-unknown");
 }
 
 /// A5, X5.

@@ -97,6 +97,7 @@ pub(super) fn may_see_problem(cx: &Context, problem: &Problem) -> bool {
             | Code::CertificateNotLoaded
             | Code::TokenKeysUnavailable
             | Code::TokenKeysMissing
+            | Code::GroupsUnknown
             | Code::SignInFailing,
         ) => Operation::DescribeConfigs,
         Some(_) => Operation::Describe,

@@ -1,3 +1,5 @@
+//! Compares the check of dead letters with trying every combination of users and groups.
+
 use ottla_config::security::AuthorizerConfig;
 use ottla_metadata::acl::Operation::All;
 use ottla_metadata::acl::{CLUSTER_NAME, ResourceType};
