@@ -1,5 +1,5 @@
-//! Our bytes are those of another implementation: the crate kafka-protocol 0.18, generated from
-//! Kafka 4.1. The versions that it lacks are compared with Kafka's own classes in
+//! Our bytes are those of another implementation: the crate kafka-protocol 0.19, generated from
+//! Kafka 4.4. The versions that it lacks are compared with Kafka's own classes in
 //! tests/clients/codec.
 
 use std::collections::BTreeSet;
@@ -159,26 +159,11 @@ proptest! {
 }
 
 #[test]
-fn only_what_kafka_4_1_lacks_is_left_out() {
+fn only_what_the_other_codec_lacks_is_left_out() {
     let unknown = cases().filter(|case| foreign_recode(case, &case.random(&[])).is_none());
     let of_apis = unknown.filter_map(|case| case.subject.api().map(|api| (api, case.version)));
     let unknown: BTreeSet<_> = of_apis.filter(|(api, _)| api.is_kafkas()).collect();
-    let newer = [
-        (Key::Client(ApiKey::ListOffsets), 11),
-        (Key::Client(ApiKey::OffsetCommit), 10),
-        (Key::Client(ApiKey::OffsetFetch), 10),
-        (Key::Client(ApiKey::ApiVersions), 5),
-        (Key::Client(ApiKey::InitProducerId), 6),
-        (Key::Client(ApiKey::WriteTxnMarkers), 2),
-        (Key::Client(ApiKey::TxnOffsetCommit), 6),
-        (Key::Client(ApiKey::DescribeLogDirs), 5),
-        (Key::Client(ApiKey::DeleteGroups), 3),
-        (Key::Client(ApiKey::AddRaftVoter), 1),
-        (Key::Client(ApiKey::ShareFetch), 2),
-        (Key::Client(ApiKey::ShareAcknowledge), 2),
-        (Key::Client(ApiKey::DescribeShareGroupOffsets), 1),
-        (Key::Controller(ControllerApi::BrokerHeartbeat), 2),
-    ];
+    let newer = [(Key::Client(ApiKey::InitProducerId), 6)];
     let older = (0..3).map(|version| (Key::Client(ApiKey::Produce), version));
     assert_eq!(unknown, older.chain(newer).collect());
 }
