@@ -103,7 +103,7 @@ def transactions(tab: Tab, lab: Lab) -> None:
     tab.says("No transaction hangs")
     tab.inspect("transactions")
     tab.open("topics", "payments")
-    check([line[3] for line in tab.search()] == ["not committed"], "the open transaction's record is not listed")
+    check([line[3] for line in tab.search()] == ["transaction open not committed"], "the open transaction's record is not listed and marked")
     check(not tab.search(isolation="read_committed"), "the open transaction's record is listed as committed")
     tab.open("transactions", "checkout-1")
     same("the transaction", lambda: tab.facts("State", "Timeout", "Started"), ("Ongoing", "10 min", moment(told["started_at_ms"] // 1000)))
