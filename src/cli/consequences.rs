@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use ottla_client::Client;
+use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
 use crate::output::counted;
@@ -52,6 +53,14 @@ impl Loss {
     pub(crate) const fn of_exactly(self, count: usize, message: String) -> Consequence {
         self.of(Some(count as u64), message)
     }
+}
+
+pub(crate) fn of_unclean_election(partitions: &[String]) -> Consequence {
+    let message = format!(
+        "an unclean election loses the records that only unavailable replicas have: {}",
+        listed(partitions)
+    );
+    Loss::Records.of(None, message)
 }
 
 /// Such as "3 offsets", or "an unknown number of offsets".

@@ -9,14 +9,13 @@ use std::io::{self, Write};
 
 use anyhow::{Result, bail};
 use ottla_client::{Client, Metadata, Partition};
-use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 use serde::Serialize;
 
 use super::elect::Options;
 use crate::broker::assignments;
-use crate::consequences::{self, Loss};
+use crate::consequences;
 use crate::output::{Report, Table, optional, print};
 use crate::problems::Reported;
 use crate::{confirm, replica_logs, say};
@@ -111,11 +110,7 @@ pub(super) async fn run(options: &Options, kind: Kind) -> Result<()> {
             .iter()
             .map(|it| format!("{}-{}", it.topic, it.partition))
             .collect();
-        let message = format!(
-            "an unclean election loses the records that only unavailable replicas have: {}",
-            listed(&names)
-        );
-        consequences::announce([Loss::Records.of(None, message)]);
+        consequences::announce([consequences::of_unclean_election(&names)]);
         if !options.yes && !options.dry_run.is_on {
             confirm::ask("Elect leaders for these partitions?", "nothing was elected")?;
         }

@@ -148,6 +148,14 @@ fn every_brokers_own_settings_and_leaderless_partitions_count() {
         || losses(&lab.json(line)),
         |it| *it == json!([["records", null]]),
     );
+    // A file that also changes the topic must not hide that.
+    let file = "[settings]\n\"unclean.leader.election.enable\" = true\n[topic.t]\n\"segment.ms\" = \"1h\"\n";
+    lab.write("unclean.toml", file);
+    let said = lab.try_run("apply unclean.toml --dry-run", "").stderr();
+    assert!(
+        said.contains("an unclean election loses the records that only"),
+        "{said}"
+    );
 }
 
 #[test]

@@ -1,16 +1,14 @@
-//! The settings that are no limits of a topic, and can still lose records or offsets.
+//! Finds what a change of settings loses other than by tightening retention or compaction.
 
 use ottla_client::{Client, Topics};
 use ottla_config::broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT;
-use ottla_config::topic_keys::CLEANUP_POLICY;
+use ottla_config::topic_keys::{CLEANUP_POLICY, UNCLEAN_LEADER_ELECTION_ENABLE};
 use ottla_telemetry::listing::listed;
 
 use super::{Edit, Level, Operation, concerned};
-use crate::consequences::{Consequence, Loss, survey};
+use crate::consequences::{Consequence, Loss, of_unclean_election, survey};
 use crate::log_dirs;
 use crate::topic::{is_internal, restorable};
-
-const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
 
 pub(super) async fn of(
     client: &Client,
@@ -19,21 +17,20 @@ pub(super) async fn of(
     edits: &[Edit<'_>],
 ) -> Vec<Consequence> {
     let value = |key| edits.iter().find(|it| it.key == key)?.value.map(str::trim);
-    let mut messages = Vec::new();
-    if value(UNCLEAN_ELECTIONS).is_some_and(|it| it.eq_ignore_ascii_case("true")) {
-        messages.extend(
-            survey(client, async |it| {
-                unclean_elections(it, level, topics).await
-            })
-            .await,
-        );
+    // A change of the brokers' settings concerns every topic.
+    let topics = if level == Level::Topic { topics } else { &[] };
+    let mut all = Vec::new();
+    if value(UNCLEAN_LEADER_ELECTION_ENABLE.key.name)
+        .is_some_and(|it| it.eq_ignore_ascii_case("true"))
+    {
+        let ask = async |client: &mut Client| unclean_elections(client, level, topics).await;
+        all.extend(survey(client, ask).await);
     }
     if let Some(Ok(percent)) = value(DELETE_TOPIC_RETENTION_FREE_PERCENT.name).map(str::parse) {
-        messages.extend(survey(client, async |it| early_purges(it, level, percent).await).await);
+        all.extend(survey(client, async |it| early_purges(it, level, percent).await).await);
     }
-    let consequences = messages.into_iter().map(|it| Loss::Records.of(None, it));
-    let internal = expiry_of_internal(topics, edits).filter(|_| level == Level::Topic);
-    consequences.chain(internal).collect()
+    all.extend(expiry_of_internal(topics, edits));
+    all
 }
 
 /// The coordinators keep their state in compacted topics, and may not write it again for months.
@@ -52,7 +49,11 @@ fn expiry_of_internal(topics: &[String], edits: &[Edit<'_>]) -> Option<Consequen
     })
 }
 
-async fn unclean_elections(client: &mut Client, level: Level, topics: &[String]) -> Option<String> {
+async fn unclean_elections(
+    client: &mut Client,
+    level: Level,
+    topics: &[String],
+) -> Option<Consequence> {
     let metadata = concerned(client, level, topics).await?;
     let mut leaderless = Vec::new();
     for (name, topic) in &metadata.topics {
@@ -62,15 +63,10 @@ async fn unclean_elections(client: &mut Client, level: Level, topics: &[String])
             .filter(|(_, it)| it.leader.is_none());
         leaderless.extend(partitions.map(|(index, _)| format!("{name}-{index}")));
     }
-    (!leaderless.is_empty()).then(|| {
-        format!(
-            "an unclean election loses the records that only unavailable replicas have: {}",
-            listed(&leaderless)
-        )
-    })
+    (!leaderless.is_empty()).then(|| of_unclean_election(&leaderless))
 }
 
-async fn early_purges(client: &mut Client, level: Level, percent: u64) -> Option<String> {
+async fn early_purges(client: &mut Client, level: Level, percent: u64) -> Option<Consequence> {
     let kept = restorable(client).await.ok().filter(|it| !it.is_empty())?;
     let brokers: Vec<_> = match level {
         Level::Broker(id) => vec![id],
@@ -86,10 +82,10 @@ async fn early_purges(client: &mut Client, level: Level, percent: u64) -> Option
     let mut sizes = directories
         .iter()
         .filter_map(|it| it.free_bytes.zip(it.total_bytes));
-    sizes.any(|(free, total)| free < (total / 100).saturating_mul(percent)).then(|| {
-        format!(
-            "a disk has less than {percent}% free, so these deleted topics can be purged at once: {}",
-            listed(&kept)
-        )
-    })
+    let is_short = sizes.any(|(free, total)| free < (total / 100).saturating_mul(percent));
+    let message = format!(
+        "a disk has less than {percent}% free, so these deleted topics can be purged at once: {}",
+        listed(&kept)
+    );
+    is_short.then(|| Loss::Records.of(None, message))
 }
