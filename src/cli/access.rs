@@ -42,7 +42,12 @@ async fn is_no_administrator(client: &mut Client) -> bool {
     let operations = answer
         .ok()
         .and_then(|it| Some(it.decode().ok()?.cluster_authorized_operations));
-    operations.is_some_and(|it| it & (1 << Operation::Alter.code()) == 0)
+    operations.is_some_and(|it| !includes(it, Operation::Alter))
+}
+
+/// Whether the authorized operations of a response, which are a bit field, include this one.
+pub(super) fn includes(operations: i32, operation: Operation) -> bool {
+    operations & (1 << operation.code()) != 0
 }
 
 /// Whether the cluster may have topics that it does not list for this user. Apache Kafka and older

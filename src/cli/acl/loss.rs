@@ -274,7 +274,7 @@ impl<'a> Comparison<'a> {
         let Some(shown) = resource_of(right, &right.name) else {
             return;
         };
-        // An ACL for the prefix's own name says nothing about the longer names.
+        // Try a prefix with a name that no literal ACL has, because such an ACL could hide the loss.
         let longer = format!("{}\0", right.name);
         let is_prefix = right.pattern_type == PatternType::Prefixed;
         let resource = resource_of(right, &longer)

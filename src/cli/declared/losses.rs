@@ -40,22 +40,15 @@ pub(super) async fn of_plan(
     for (factor, topics) in by_factor {
         all.extend(dropped_by_factor(client, &topics, factor, moving).await);
     }
-    let users = names(steps, |it| {
-        matches!(it.action, Action::RemovePassword(_)) && it.effect == Effect::Delete
-    });
-    if !users.is_empty() {
-        let message = format!("{} can then no longer log in", listed(&users));
-        all.push(Loss::Access.of_exactly(users.len(), message));
-    }
-    let narrowed = names(steps, |it| {
-        matches!(it.action, Action::RemovePassword(_)) && it.effect != Effect::Delete
-    });
-    if !narrowed.is_empty() {
-        let message = format!(
-            "{} can then no longer log in with the removed mechanism",
-            listed(&narrowed)
-        );
-        all.push(Loss::Access.of_exactly(narrowed.len(), message));
+    for (is_deleted, how) in [(true, ""), (false, " with the removed mechanism")] {
+        let users = names(steps, |it| {
+            matches!(it.action, Action::RemovePassword(_))
+                && (it.effect == Effect::Delete) == is_deleted
+        });
+        if !users.is_empty() {
+            let message = format!("{} can then no longer log in{how}", listed(&users));
+            all.push(Loss::Access.of_exactly(users.len(), message));
+        }
     }
     let added = acls(steps, &Action::AddAcl);
     all.extend(loss::consequences(client, &added, &acls(steps, &Action::RemoveAcl)).await);

@@ -14,8 +14,8 @@ use super::partitioner::{Partitioner, crc32_partition, partition_of_key};
 use crate::configs::{self, Kind};
 use crate::consequences::survey;
 use crate::consume::keys_in;
-use crate::say;
 use crate::topic::extent;
+use crate::{access, say};
 
 const PARTITIONS_MAX: usize = 32;
 /// The sample is the end of each partition, because older keys may be from before it had as many.
@@ -114,7 +114,7 @@ pub(super) async fn choose(client: &Client, topic: &String) -> Partitioner {
 /// Asks for the user's permissions first, because a denied request would be logged.
 pub(crate) async fn compaction(client: &mut Client, topic: &String) -> Compaction {
     let operations = permitted_operations(client, topic).await.unwrap_or(0);
-    let may = |operation: Operation| operations & (1 << operation.code()) != 0;
+    let may = |operation| access::includes(operations, operation);
     if !may(Operation::Read) {
         return Compaction::Irrelevant;
     }

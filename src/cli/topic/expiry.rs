@@ -16,9 +16,10 @@ use ottla_wire::messages::describe_configs::{
 
 pub(crate) use self::limits::{Edit, Level, Operation};
 use self::limits::{KEYS, Layers, Limit, Span};
-use super::extent::{self, Name};
+use super::extent;
 use crate::configs::{self, Kind};
 use crate::consequences::{self, Consequence, Loss, survey};
+use crate::replica_logs::Name;
 use crate::{access, log_dirs};
 
 /// Keeps a response small.

@@ -7,9 +7,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 
 use crate::consequences::{self, Consequence, Loss, survey};
-
-/// A topic and one of its partitions.
-pub(crate) type Name = (String, i32);
+use crate::replica_logs::Name;
 
 /// The offsets that the leaders give at once. The inner `None` means that no record is that late.
 pub(crate) async fn offsets(
