@@ -56,11 +56,9 @@ pub use security::{AlterCredentials, AlterQuotas, CredentialChange, SecurityErro
 pub enum Command {
     /// Create topics.
     CreateTopics(CreateTopics),
-    /// Delete topics permanently.
+    /// Delete topics. If the cluster keeps deleted topics, those that are not internal stay
+    /// restorable.
     DeleteTopics(DeleteTopics),
-    /// Delete topics, but keep them restorable for the configured period, which starts at the given
-    /// time.
-    DeleteAndKeepTopics(DeleteTopics, WallMillis),
     /// Restore or purge deleted topics that are still restorable, or record the outcome of a
     /// transaction that wrote to such a topic.
     AlterKeptTopics(AlterKeptTopics),
@@ -107,10 +105,6 @@ pub enum Command {
     AlterCredentials(AlterCredentials),
     /// Set or remove client quotas.
     AlterQuotas(AlterQuotas),
-    /// Elect preferred leaders and start automatic reassignments, for example to empty a broker
-    /// that is being decommissioned. Replicas are also spread evenly over the brokers, but only if
-    /// the log sizes are given. This is `MoveReplicas` with no other facts, and then `BalanceLeaders`.
-    Balance(Option<LogSizes>),
     /// Give a broker a block of producer ids.
     AllocateProducerIds {
         /// The broker.
@@ -152,13 +146,11 @@ impl Command {
             | Self::UpdateMirror(_)
             | Self::UpdateRemote(_)
             | Self::DeleteTopics(_)
-            | Self::DeleteAndKeepTopics(..)
             | Self::AlterKeptTopics(_)
             | Self::CreatePartitions(_)
             | Self::ElectLeaders(_)
             | Self::ElectReplica(_)
             | Self::AlterReassignments(_)
-            | Self::Balance(_)
             | Self::MoveReplicas(_)
             | Self::BalanceLeaders
             | Self::ReturnLeaders(_)
@@ -179,7 +171,7 @@ impl Command {
 pub enum Outcome {
     /// The result of [`Command::CreateTopics`].
     CreateTopics(Vec<Result<CreatedTopic, CreateTopicError>>),
-    /// The result of [`Command::DeleteTopics`] and [`Command::DeleteAndKeepTopics`].
+    /// The result of [`Command::DeleteTopics`].
     DeleteTopics(Vec<Result<DeletedTopic, DeleteTopicError>>),
     /// The result of [`Command::AlterKeptTopics`].
     AlterKeptTopics(Result<(), KeptTopicError>),
@@ -225,8 +217,8 @@ pub enum Outcome {
     AlterCredentials(Vec<Result<(), SecurityError>>),
     /// The result of [`Command::AlterQuotas`].
     AlterQuotas(Result<(), SecurityError>),
-    /// The result of [`Command::Balance`] and its two parts, and of [`Command::ReturnLeaders`] and
-    /// [`Command::EndThrottles`].
+    /// The result of [`Command::MoveReplicas`], [`Command::BalanceLeaders`],
+    /// [`Command::ReturnLeaders`] and [`Command::EndThrottles`].
     Balance,
     /// The result of [`Command::AllocateProducerIds`].
     AllocateProducerIds(Result<ProducerIdBlock, AllocateError>),
@@ -486,6 +478,8 @@ pub struct OperationTooLarge {
 pub struct DeleteTopics {
     /// The topics, in the order of the request.
     pub topics: Vec<TopicRef>,
+    /// The start of the period in which the topics can be restored.
+    pub now: WallMillis,
 }
 
 /// A client's reference to a topic.

@@ -54,8 +54,7 @@ use ottla_metadata::{BrokerId, ImageVersion, MetadataImage, PartitionImage, Topi
 use ottla_storage::LogId;
 
 use crate::Sessions;
-use crate::command::{Command, LogSizes, Outcome};
-use crate::survey::{Disks, Survey};
+use crate::command::{Command, Outcome};
 
 pub use draw::Draw;
 pub use features::update as update_features;
@@ -259,10 +258,7 @@ pub fn decide(
             topics::create(settings, image, command, draw).map(Outcome::CreateTopics)
         }
         Command::DeleteTopics(command) => {
-            topics::delete(settings, image, command, None).map(Outcome::DeleteTopics)
-        }
-        Command::DeleteAndKeepTopics(command, now) => {
-            topics::delete(settings, image, command, Some(*now)).map(Outcome::DeleteTopics)
+            topics::delete(settings, image, command).map(Outcome::DeleteTopics)
         }
         Command::AlterKeptTopics(command) => {
             kept::alter_deleted_topics(settings, image, command).map(Outcome::AlterKeptTopics)
@@ -311,9 +307,6 @@ pub fn decide(
         Command::AlterQuotas(command) => {
             security::alter_quotas(image, command).map(Outcome::AlterQuotas)
         }
-        Command::Balance(sizes) => {
-            balance(settings, image, sizes.as_ref()).map(|()| Outcome::Balance)
-        }
         Command::MoveReplicas(survey) => {
             spread::start_automatic_moves(settings, image, survey).map(|()| Outcome::Balance)
         }
@@ -355,19 +348,6 @@ pub fn decide(
         Command::AllocateProducerIds { broker, epoch } => {
             producer_ids::allocate_block(image, *broker, *epoch).map(Outcome::AllocateProducerIds)
         }
-    }
-}
-
-fn balance(settings: &Settings, image: &MetadataImage, sizes: Option<&LogSizes>) -> Decision<()> {
-    let survey = Survey {
-        disks: sizes.map(|it| Disks::of_sizes(image, it.clone()).into()),
-        ..Survey::default()
-    };
-    let moves = spread::start_automatic_moves(settings, image, &survey);
-    if moves.is_last {
-        elections::run_periodic_balancing(settings, image)
-    } else {
-        moves
     }
 }
 

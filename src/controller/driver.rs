@@ -32,9 +32,7 @@ use ottla_metadata::{BrokerId, ImageVersion, MetadataImage, Publisher};
 use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_telemetry::counters::Counters;
-use tokio::sync::watch::Receiver;
 
-use crate::command::LogSizes;
 use crate::decide::{Draw, Settings, first_records};
 use crate::follow_ups::DelayedCommandTimers;
 use crate::handle::{ControllerError, Request, Requests};
@@ -88,14 +86,11 @@ pub struct Driver<Q, P> {
     observed_version: Option<ImageVersion>,
     /// The time of the next balancing check.
     next_balance_at: MonoMillis,
-    /// The image version and log sizes that the last balancing used. The driver skips balancing
-    /// while both are unchanged.
-    last_balance_inputs: Option<(ImageVersion, Option<LogSizes>)>,
-    /// Whether the balancing check also starts automatic reassignments.
-    moves_replicas: bool,
+    /// The version of the image that the last balancing used. The driver skips balancing while it
+    /// is unchanged.
+    balanced_version: Option<ImageVersion>,
     delayed_commands: DelayedCommandTimers,
     counters: Arc<Counters>,
-    log_sizes: Receiver<Option<LogSizes>>,
 }
 
 impl<Q: Quorum, P: Prober> Driver<Q, P> {
@@ -123,26 +118,10 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             next_expiry_check_at: MonoMillis::ZERO,
             observed_version: None,
             next_balance_at: MonoMillis::ZERO,
-            last_balance_inputs: None,
-            moves_replicas: true,
+            balanced_version: None,
             delayed_commands: DelayedCommandTimers::default(),
             counters: Arc::default(),
-            log_sizes: tokio::sync::watch::channel(None).1,
         }
-    }
-
-    /// Sets the channel from which the controller reads log sizes for balancing.
-    #[must_use]
-    pub fn with_sizes(mut self, sizes: Receiver<Option<LogSizes>>) -> Self {
-        self.log_sizes = sizes;
-        self
-    }
-
-    /// Leaves automatic reassignments to a task that sends [`Command::MoveReplicas`].
-    #[must_use]
-    pub const fn without_moves(mut self) -> Self {
-        self.moves_replicas = false;
-        self
     }
 
     /// Sets the counters in which the controller reports elections, ISR changes and fenced brokers.
@@ -332,12 +311,9 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 .extend_for_request(now, &request.command);
             self.delayed_commands
                 .postpone_throttle_removal(now, image, &request.command);
-            let sizes = match &request.command {
-                Command::Balance(sizes) => sizes.clone(),
-                Command::BalanceLeaders => None,
-                _ => continue,
-            };
-            self.last_balance_inputs = Some((image.version(), sizes));
+            if matches!(request.command, Command::BalanceLeaders) {
+                self.balanced_version = Some(image.version());
+            }
         }
         self.settle_requests(requests, group.decisions);
     }

@@ -6,7 +6,6 @@ use ottla_metadata::acl::{Acl, AclFilter};
 use ottla_metadata::{BrokerEpoch, BrokerId};
 use ottla_platform::sync::Mutex;
 use ottla_storage::ids::LeaderEpoch;
-use ottla_storage::time::WallMillis;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::command::{
@@ -308,25 +307,6 @@ typed! {
 }
 
 impl ControllerHandle {
-    /// Deletes topics. If the cluster keeps deleted topics, non-internal topics stay restorable for
-    /// the configured period after `now`.
-    ///
-    /// # Errors
-    /// See [`ControllerHandle::submit`].
-    pub async fn delete_and_keep_topics(
-        &self,
-        command: DeleteTopics,
-        now: WallMillis,
-    ) -> Result<Vec<Result<DeletedTopic, DeleteTopicError>>, ControllerError> {
-        match self
-            .submit(Command::DeleteAndKeepTopics(command, now))
-            .await?
-        {
-            Outcome::DeleteTopics(outcome) => Ok(outcome),
-            _ => Err(ControllerError::Internal),
-        }
-    }
-
     /// Allocates a block of producer ids for a broker.
     ///
     /// # Errors

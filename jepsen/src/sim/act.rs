@@ -5,11 +5,13 @@ use std::time::Duration;
 use ottla::broker::fetch_session::PartitionAsk;
 use ottla::broker::handler::fetch::read::{Reader, read_led};
 use ottla::broker::lifecycle;
+use ottla::controller::command::AlterKeptTopics;
 use ottla::controller::command::Assignment;
 use ottla::metadata::remote::{RemoteChange, TIERING};
 use ottla::replica::ReplicaKey;
 use ottla::replica::view::View;
 use ottla::wire::error_code::ErrorCode;
+use ottla_storage::Clock as _;
 use ottla_storage::time::MonoMillis;
 
 use super::call::{
@@ -318,13 +320,24 @@ impl World<'_> {
         }));
     }
 
+    /// Deletes the short-lived topic, or creates it. The cluster keeps a deleted one, until a later
+    /// call purges it.
     fn toggle_topic(&mut self) {
         let first = self.rng.index(self.nodes.len());
-        let is_there = self.quorum.image().topics().by_name(PASSING).is_some();
-        if is_there {
+        let image = self.quorum.image();
+        let now = self.clock.wall();
+        for kept in image.deletions().iter().filter(|it| it.topic.is_some()) {
+            self.counts.add("deleted topic kept");
+            if first.is_multiple_of(2) {
+                self.counts.add("kept topic purged");
+                let purge = AlterKeptTopics::Purge(kept.id, now);
+                self.ask_controller(Command::AlterKeptTopics(purge));
+            }
+        }
+        if image.topics().by_name(PASSING).is_some() {
             self.counts.add("topic deleted");
             let topics = vec![TopicRef::Name(PASSING.to_owned())];
-            self.ask_controller(Command::DeleteTopics(DeleteTopics { topics }));
+            self.ask_controller(Command::DeleteTopics(DeleteTopics { topics, now }));
         } else {
             let topics = vec![self.new_topic(PASSING, 1, first, &[])];
             self.ask_controller(Command::CreateTopics(CreateTopics {

@@ -11,6 +11,8 @@ pub(super) const KINDS: &[&str] = &[
     "consumer read",
     "records deleted",
     "topic deleted",
+    "deleted topic kept",
+    "kept topic purged",
     "move begun",
     "move ended",
     "move to another target",

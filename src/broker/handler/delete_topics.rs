@@ -61,11 +61,10 @@ pub(crate) async fn handle<'r>(
         }
     }
     let topics = asked.iter().map(|(_, topic)| topic.clone()).collect();
-    let deleted = cx
-        .broker
-        .admin
-        .controller
-        .delete_and_keep_topics(DeleteTopics { topics }, clock::latest());
+    let deleted = cx.broker.admin.controller.delete_topics(DeleteTopics {
+        topics,
+        now: clock::latest(),
+    });
     let outcome = cx.await_controller(request.timeout_ms, deleted).await;
     if outcome.is_ok() {
         cx.broker.wait_until_metadata_applied().await;

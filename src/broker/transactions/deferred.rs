@@ -216,8 +216,10 @@ mod tests {
             let before = broker.metadata.image();
             let topics = vec![TopicRef::Name("t".to_owned())];
             let controller = &broker.admin.controller;
-            let deleted =
-                controller.delete_and_keep_topics(DeleteTopics { topics }, clock::latest());
+            let deleted = controller.delete_topics(DeleteTopics {
+                topics,
+                now: clock::latest(),
+            });
             assert!(deleted.await.unwrap()[0].is_ok());
             let outcome = DeferredMarker {
                 partitions: vec![0],

@@ -1,12 +1,15 @@
 //! The shared harness for tests of `decide`. The harness also checks that the image accepts the
 //! records that it applies.
 
+use std::sync::Arc;
+
 use ottla_config::{GroupConfig, NodeConfig, Sources, StaticConfig};
 use ottla_storage::ids::DirectoryId;
 use uuid::Uuid;
 
 use super::*;
 use crate::command::*;
+use crate::survey::{Disks, Survey};
 pub(crate) use crate::testing::{SESSION_TIMEOUT, registration};
 use ottla_metadata::image::FeatureRange;
 use ottla_metadata::record::{Entry, FEATURE, FEATURE_MAX, HANDOVERS_SINCE, REPAIR_SINCE};
@@ -135,6 +138,20 @@ impl TestCluster {
                 return decision.outcome;
             }
         }
+    }
+
+    /// Runs the commands of a node's periodic checks, before the disks have been measured.
+    fn balance(&mut self) {
+        self.run(Command::MoveReplicas(Arc::default()));
+        self.run(Command::BalanceLeaders);
+    }
+
+    /// The command that starts the automatic moves, after a measurement that found these sizes.
+    fn moves_by_sizes(&self, sizes: LogSizes) -> Command {
+        Command::MoveReplicas(Arc::new(Survey {
+            disks: Some(Disks::of_sizes(&self.image, sizes).into()),
+            ..Survey::default()
+        }))
     }
 
     fn grant_pending_leader_handovers(&mut self) {

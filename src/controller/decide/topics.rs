@@ -10,7 +10,6 @@ use ottla_metadata::image::{Assignments, ConfigResource, TopicImage, Vacancy};
 use ottla_metadata::record::{PartitionState, Record};
 use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId, is_internal};
 use ottla_storage::ids::DirectoryId;
-use ottla_storage::time::WallMillis;
 
 use crate::command::{
     Assignment, AssignmentError, CreatePartitions, CreatePartitionsError, CreateTopicError,
@@ -391,13 +390,11 @@ fn new_partition_record(
     }
 }
 
-/// Deletes topics. `now` starts the period in which they can be restored, if
-/// `restorable_deletion_record` allows such a period. Pass `None` to delete the topics permanently.
+/// Deletes topics. They stay restorable if `restorable_deletion_record` allows it.
 pub(super) fn delete(
     settings: &Settings,
     image: &MetadataImage,
     command: &DeleteTopics,
-    now: Option<WallMillis>,
 ) -> Decision<Vec<Result<DeletedTopic, DeleteTopicError>>> {
     let mut resolved: Vec<Result<DeletedTopic, DeleteTopicError>> = command
         .topics
@@ -417,15 +414,9 @@ pub(super) fn delete(
     let deleted = resolved.iter().flatten();
     let records = deleted
         .map(|topic| {
-            let kept = now.and_then(|now| {
-                kept::restorable_deletion_record(
-                    settings,
-                    image,
-                    topic,
-                    now,
-                    std::time::Duration::ZERO,
-                )
-            });
+            let at_least = std::time::Duration::ZERO;
+            let kept =
+                kept::restorable_deletion_record(settings, image, topic, command.now, at_least);
             kept.unwrap_or_else(|| Record::TopicRemoval {
                 id: topic.id.to_bytes(),
             })

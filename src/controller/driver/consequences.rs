@@ -446,8 +446,7 @@ impl<Q, P> Driver<Q, P> {
             Command::AlterPartition(_) => ChangeCause::Leader,
             Command::AssignReplicas(_) => ChangeCause::Replica,
             Command::ReportDirectories(_) => ChangeCause::DiskSpace,
-            Command::Balance(_)
-            | Command::MoveReplicas(_)
+            Command::MoveReplicas(_)
             | Command::BalanceLeaders
             | Command::ReturnLeaders(_)
             | Command::EndThrottles(_) => ChangeCause::Preferred,
@@ -462,7 +461,6 @@ impl<Q, P> Driver<Q, P> {
             | Command::AlterReassignments(_)
             | Command::CreateTopics(_)
             | Command::DeleteTopics(_)
-            | Command::DeleteAndKeepTopics(..)
             | Command::AlterKeptTopics(_)
             | Command::CreatePartitions(_)
             | Command::AlterConfigs(_)

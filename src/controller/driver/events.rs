@@ -122,8 +122,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
 
     /// Runs the periodic balancing check if it is due:
     ///
-    /// - Queues a balancing command if the metadata or the log sizes have changed since the last
-    ///   balancing.
+    /// - Queues the balancing of leaders if the metadata have changed since the last one.
     /// - Queues the unregistration of each broker whose decommissioning is complete.
     fn run_balancing_check_if_due(&mut self) {
         let now = clock::mono();
@@ -132,14 +131,9 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         }
         let image = self.publisher.image();
         self.next_balance_at = now.saturating_add(self.balance_interval(&image));
-        let sizes = self.log_sizes.borrow().clone();
-        if self.last_balance_inputs != Some((image.version(), sizes.clone())) {
-            let command = if self.moves_replicas {
-                Command::Balance(sizes)
-            } else {
-                Command::BalanceLeaders
-            };
-            self.waiting.push_back(Request::without_responder(command));
+        if self.balanced_version != Some(image.version()) {
+            self.waiting
+                .push_back(Request::without_responder(Command::BalanceLeaders));
         }
         for broker in image.leaving().filter_map(|id| image.brokers().find(id)) {
             if !image.has_any_replica(broker.id) && !self.quorum.has_vote(broker.id) {

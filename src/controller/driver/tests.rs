@@ -275,9 +275,10 @@ fn a_large_topic_can_be_created_and_restored_after_deletion() {
         );
 
         let topics = vec![TopicRef::Id(id)];
-        let deleted = world
-            .controller
-            .delete_and_keep_topics(DeleteTopics { topics }, WallMillis::from_millis(0));
+        let deleted = world.controller.delete_topics(DeleteTopics {
+            topics,
+            now: WallMillis::from_millis(0),
+        });
         assert!(deleted.await.unwrap()[0].is_ok());
         let before = world.fake.entries.borrow().len();
         let name = "large".to_owned();

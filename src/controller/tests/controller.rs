@@ -24,6 +24,7 @@ use ottla_raft::{
     CallClass, CallFuture, ClusterId, DirectoryId, Member, NodeId, Peer, Raft, RaftConfig,
     Transport, TransportError,
 };
+use ottla_storage::time::WallMillis;
 use uuid::Uuid;
 
 /// A stub transport, because a single-node quorum makes no calls.
@@ -145,7 +146,10 @@ async fn acknowledged_changes_survive_restarts() {
     }
     let topics = vec![TopicRef::Name("t7".to_owned())];
     node.controller
-        .delete_topics(DeleteTopics { topics })
+        .delete_topics(DeleteTopics {
+            topics,
+            now: WallMillis::from_millis(0),
+        })
         .await
         .unwrap()[0]
         .as_ref()

@@ -513,7 +513,7 @@ async fn start_member(
     };
     task::spawn_local(surveyor.run());
     let driver = Driver::new(node, settings, quorum, publisher, requests, TcpProber);
-    let deciding = driver.counting(counters).without_moves().run();
+    let deciding = driver.counting(counters).run();
     task::spawn_local(steps::timed("the controller's decisions", deciding));
     let handles = QuorumThreadHandles {
         cluster: member.cluster,

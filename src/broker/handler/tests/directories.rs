@@ -217,6 +217,7 @@ fn a_deleted_topic_does_not_block_directory_reports() {
         world.create_topic("t", 3).await;
         let command = DeleteTopics {
             topics: vec![TopicRef::Name("gone".to_owned())],
+            now: ottla_telemetry::clock::latest(),
         };
         let controller = &world.broker.admin.controller;
         controller.delete_topics(command).await.unwrap();

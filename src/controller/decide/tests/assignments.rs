@@ -35,7 +35,7 @@ fn leader(world: &TestCluster) -> Option<i32> {
 fn a_drained_broker_leads_only_if_no_other_replica_can() {
     let mut world = world_with_replicas(&[1, 2]);
     set_broker_assignments_config(&mut world, "1", Some("replicas")).unwrap();
-    world.run(Command::Balance(None));
+    world.balance();
     assert_eq!(
         (leader(&world), replica_lists(&world)),
         (Some(2), steady_state_replica_lists(&[1, 2]))
@@ -55,7 +55,7 @@ fn a_drained_broker_leads_only_if_no_other_replica_can() {
         .filter(|(_, one)| one.leader == Some(broker(1)));
     assert_eq!(leads.count(), 0);
     set_broker_assignments_config(&mut world, "1", None).unwrap();
-    world.run(Command::Balance(None));
+    world.balance();
     assert_eq!(leader(&world), Some(1));
 }
 
@@ -63,13 +63,13 @@ fn a_drained_broker_leads_only_if_no_other_replica_can() {
 fn a_decommissioned_broker_loses_its_replicas_and_needs_recommissioning_to_rejoin() {
     let mut world = world_with_replicas(&[1, 2]);
     set_broker_assignments_config(&mut world, "1", Some("none")).unwrap();
-    world.run(Command::Balance(None));
+    world.balance();
     let [replicas, adding, removing, _] = replica_lists(&world);
     assert_eq!((replicas, removing), (vec![3, 2, 1], vec![1]));
     assert_eq!(adding, [3]);
     assert_eq!(leader(&world), Some(2));
     let moving = replica_lists(&world);
-    world.run(Command::Balance(None));
+    world.balance();
     assert_eq!(replica_lists(&world), moving, "it is on its way");
     set_isr(&mut world, &[1, 2, 3]);
     assert!(!world.image.has_any_replica(broker(1)));
@@ -141,15 +141,19 @@ fn balancing_starts_no_further_moves_until_its_first_moves_finish() {
         .create_topic(new_topic_with_counts("many", 30, 1))
         .unwrap();
     world.register_and_unfence(registration(3));
-    let balance = Command::Balance(Some(LogSizes::default()));
-    let nothing = |world: &mut TestCluster| world.decide(&balance).records.is_empty();
+    let balance =
+        |world: &mut TestCluster| world.decide(&world.moves_by_sizes(LogSizes::default()));
+    let nothing = |world: &mut TestCluster| balance(world).records.is_empty();
     assert!(nothing(&mut world));
     enable_balancing(&mut world);
     assert!(
-        world.decide(&Command::Balance(None)).records.is_empty(),
+        world
+            .decide(&Command::MoveReplicas(Arc::default()))
+            .records
+            .is_empty(),
         "until sizes are known"
     );
-    let decided = world.decide(&balance);
+    let decided = balance(&mut world);
     assert_eq!(decided.records.len(), 8, "a few at a time");
     world.apply(decided.records);
     assert!(nothing(&mut world), "until these have moved");
@@ -169,7 +173,7 @@ fn balancing_swaps_a_large_replica_for_a_small_replica() {
     let sizes = large
         .map(|(index, _)| ((topic.id(), index), 10 << 30))
         .collect();
-    world.run(Command::Balance(Some(std::sync::Arc::new(sizes))));
+    world.run(world.moves_by_sizes(Arc::new(sizes)));
     let mut adding: Vec<_> = (0..4)
         .flat_map(|at| world.partition("t", at).adding_replicas.clone())
         .collect();

@@ -30,7 +30,7 @@ fn a_slow_leader_is_replaced_but_leaves_the_isr_only_if_enough_members_remain() 
     ] {
         let mut world = three_brokers_with_topic(replicas, minimum);
         report_health(&mut world, 1, Some(Ailment::Slow));
-        world.run(Command::Balance(None));
+        world.balance();
         assert_eq!(world.leader_isr_elr(), (2, isr.to_vec(), vec![]));
     }
 }
@@ -86,7 +86,7 @@ fn an_internal_topic_gains_replicas_unless_its_replication_factor_was_set() {
                 values.into(),
             )));
         }
-        world.run(Command::Balance(None));
+        world.balance();
         assert_eq!(world.partition(GROUP_TOPIC, 0).replicas.len(), replicas);
     }
 }

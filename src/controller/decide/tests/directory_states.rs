@@ -57,7 +57,7 @@ fn a_leader_with_a_full_disk_leaves_the_isr_until_it_has_space() {
     assert_eq!(world.propose_isr(&[1, 2, 3]), Err(refusal));
     report_disk_state(&mut world, 1, Vacancy::Open);
     world.propose_isr(&[1, 2, 3]).unwrap();
-    world.run(Command::Balance(None));
+    world.balance();
     assert_eq!(world.leader_isr_elr(), (1, vec![1, 2, 3], vec![]));
 }
 
@@ -77,7 +77,7 @@ fn full_disks_never_take_the_isr_below_its_minimum() {
     let mut world = three_broker_world(&[1, 2, 3]);
     report_disk_state(&mut world, 2, Vacancy::Full);
     report_disk_state(&mut world, 1, Vacancy::Full);
-    world.run(Command::Balance(None));
+    world.balance();
     assert_eq!(world.leader_isr_elr(), (3, vec![1, 3], vec![]));
     // Only brokers with full disks remain. Broker 1 leads anyway, and broker 2 may join the ISR so
     // that the high watermark can advance.
@@ -210,7 +210,7 @@ fn balancing_moves_no_replicas_to_full_or_cordoned_brokers() {
     set_broker_config(&mut world, "", "balance.enable", "true").unwrap();
     for vacancy in [Vacancy::Full, Vacancy::Cordoned, Vacancy::Open] {
         report_disk_state(&mut world, 2, vacancy);
-        world.run(Command::Balance(Some(LogSizes::default())));
+        world.run(world.moves_by_sizes(LogSizes::default()));
         assert_eq!(
             world.image.has_any_replica(broker(2)),
             vacancy == Vacancy::Open

@@ -144,13 +144,13 @@ fn preferred_leaders_are_elected_automatically_unless_disabled() {
             rebalances_leaders,
             ..settings()
         });
-        world.run(Command::Balance(None));
+        world.balance();
         assert_eq!(world.partition("t", 0).leader, Some(broker(2)), "1 lags");
         add_broker_1_to_isr(&mut world);
-        world.run(Command::Balance(None));
+        world.balance();
         let leader = if rebalances_leaders { 1 } else { 2 };
         assert_eq!(world.partition("t", 0).leader, Some(broker(leader)));
-        let again = world.decide(&Command::Balance(None));
+        let again = world.decide(&Command::BalanceLeaders);
         assert!(again.records.is_empty() && again.is_last);
     }
 }
@@ -164,7 +164,7 @@ fn run_timers_and_get_leader(
 ) -> i32 {
     let now = MonoMillis::ZERO.saturating_add(Duration::from_secs(second));
     timers.update_timers(now, &world.settings, &world.image);
-    for command in timers.take_due_commands(now, &world.image, &std::sync::Arc::default()) {
+    for command in timers.take_due_commands(now, &world.image, &Arc::default()) {
         world.run(command);
     }
     world.partition("t", 0).leader.unwrap().get()

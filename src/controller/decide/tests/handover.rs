@@ -149,7 +149,7 @@ fn cancelling_a_move_waits_for_a_handover_if_an_added_replica_leads() {
     let mut world = world_with_manual_handovers(&[1]);
     world.reassign(Some(&[2, 3])).unwrap();
     world.propose_isr(&[1, 2]).unwrap();
-    world.run(Command::Balance(None));
+    world.balance();
     world.propose_isr(&[2]).unwrap_err();
     world.reassign(None).unwrap();
     assert_eq!(

@@ -37,10 +37,10 @@ impl TestCluster {
 
     fn soft_delete_topic(&mut self, name: &str) -> Result<DeletedTopic, DeleteTopicError> {
         let topics = vec![TopicRef::Name(name.to_owned())];
-        match self.run_and_check_snapshot_round_trip(Command::DeleteAndKeepTopics(
-            DeleteTopics { topics },
-            wall_time(0),
-        )) {
+        match self.run_and_check_snapshot_round_trip(Command::DeleteTopics(DeleteTopics {
+            topics,
+            now: wall_time(0),
+        })) {
             Outcome::DeleteTopics(mut results) => results.remove(0),
             other => panic!("{other:?}"),
         }
@@ -211,10 +211,10 @@ fn only_the_latest_thousand_purges_are_remembered_while_all_brokers_are_running(
         let created = world.create_topics(names.iter().map(|name| new_topic(name)).collect());
         let ids: Vec<_> = created.into_iter().map(|it| it.unwrap().id).collect();
         let topics = names.into_iter().map(TopicRef::Name).collect();
-        world.run(Command::DeleteAndKeepTopics(
-            DeleteTopics { topics },
-            wall_time(0),
-        ));
+        world.run(Command::DeleteTopics(DeleteTopics {
+            topics,
+            now: wall_time(0),
+        }));
         world.run(Command::AlterKeptTopics(AlterKeptTopics::Expire(
             wall_time(now),
         )));

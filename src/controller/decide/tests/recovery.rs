@@ -582,7 +582,7 @@ fn below_level_7_the_last_leader_is_elected_without_comparing_logs() {
     let mut world = world_after_power_cut(&[]).at_feature_level_without_repair();
     assert_eq!(world.request_log_reports(&mut Inquiry::default()), []);
     assert_eq!(world.elect_replica(1, -1), Err(ElectReplicaError::Level(6)));
-    world.run(Command::Balance(None));
+    world.balance();
     assert_eq!(world.partition("t", 0).leader, Some(broker(3)));
 }
 
@@ -603,7 +603,7 @@ fn an_operator_elects_a_replica_even_while_the_partition_has_a_leader() {
     assert_eq!(world.elect_replica(2, 0), Err(stale));
 
     world.elect_replica(2, 1).unwrap();
-    world.run(Command::Balance(None));
+    world.balance();
     let partition = world.partition("t", 0);
     assert_eq!(partition.leader, Some(broker(2)));
     assert_eq!(

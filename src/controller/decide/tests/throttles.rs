@@ -38,7 +38,7 @@ fn set_config_values(world: &mut TestCluster, key: &str, steps: &str) {
 }
 
 fn end_throttles_and_get_config(world: &mut TestCluster, key: &str) -> Option<String> {
-    world.run(Command::EndThrottles(std::sync::Arc::default()));
+    world.run(Command::EndThrottles(Arc::default()));
     let mut configs = world.image.configs().iter();
     configs.find_map(|(_, values)| values.get(key).cloned())
 }
@@ -137,8 +137,7 @@ fn a_new_throttle_postpones_the_removal_of_unneeded_throttles() {
         &world.image,
         &command_that_sets_config(THROTTLE_RATE_KEY, "5", true),
     );
-    let mut due =
-        |seconds| timers.take_due_commands(at(seconds), &world.image, &std::sync::Arc::default());
+    let mut due = |seconds| timers.take_due_commands(at(seconds), &world.image, &Arc::default());
     assert!(due(8).is_empty());
     assert!(matches!(due(9)[..], [Command::EndThrottles(_)]));
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ottla_storage::time::WallMillis;
 use proptest::prelude::*;
 
 use super::*;
@@ -360,7 +361,9 @@ fn deleting_a_topic_by_name_or_id_also_deletes_its_configs() {
         TopicRef::Name("x".to_owned()),
         TopicRef::Id(unknown),
     ];
-    let Outcome::DeleteTopics(outcome) = world.run(Command::DeleteTopics(DeleteTopics { topics }))
+    let now = WallMillis::from_millis(0);
+    let Outcome::DeleteTopics(outcome) =
+        world.run(Command::DeleteTopics(DeleteTopics { topics, now }))
     else {
         panic!()
     };
@@ -369,6 +372,11 @@ fn deleting_a_topic_by_name_or_id_also_deletes_its_configs() {
     assert_eq!(outcome[2], Err(DeleteTopicError::UnknownName));
     assert_eq!(outcome[3], Err(DeleteTopicError::UnknownId));
     assert_eq!(world.image.topics().count(), 0);
+    for deleted in outcome.iter().flatten() {
+        world.run(Command::AlterKeptTopics(AlterKeptTopics::Purge(
+            deleted.id, now,
+        )));
+    }
     assert_eq!(world.image.configs().iter().count(), 0);
     // The name can be reused immediately.
     world.create_topic(new_topic("a")).unwrap();
@@ -380,7 +388,8 @@ fn a_topic_is_not_deleted_if_named_twice_or_if_deletion_is_disabled() {
     let id = world.create_topic(new_topic("a")).unwrap().id;
     let topics = vec![TopicRef::Name("a".to_owned()), TopicRef::Id(id)];
     let command = Command::DeleteTopics(DeleteTopics {
-        topics: topics.clone(),
+        topics,
+        now: WallMillis::from_millis(0),
     });
     let twice = Outcome::DeleteTopics(vec![Err(DeleteTopicError::Duplicate); 2]);
     assert_eq!(world.run(command.clone()), twice);

@@ -642,6 +642,7 @@ fn an_old_topic_id_does_not_reach_a_recreated_topic() {
         let old = world.topic_id("t");
         let delete = DeleteTopics {
             topics: vec![TopicRef::Name("t".to_owned())],
+            now: clock::latest(),
         };
         let controller = &world.broker.admin.controller;
         controller.delete_topics(delete).await.unwrap()[0]

@@ -134,7 +134,8 @@ fn deleting_an_idle_topic_fails_a_waiting_fetch() {
             assert_waiting(&mut waiting).await;
             let topics = vec![TopicRef::Name("t".to_owned())];
             let controller = &world.broker.admin.controller;
-            let deleted = controller.delete_topics(DeleteTopics { topics }).await;
+            let now = clock::latest();
+            let deleted = controller.delete_topics(DeleteTopics { topics, now }).await;
             assert!(deleted.unwrap()[0].is_ok());
             let bytes = waiting.await.unwrap().unwrap();
             let response = decode_response::<FetchRequest<'_>>(&bytes, 17);
