@@ -3,9 +3,9 @@
 //! A request is completed and recorded even if its client disconnects early, or if it produces no
 //! response.
 
-mod interventions;
+pub(crate) mod interventions;
 mod mirrors;
-mod targets;
+pub(crate) mod targets;
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,7 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::header::decode_response_header;
 use ottla_wire::reader::Reader;
 
+use super::apis::{self, Audit};
 use super::context::{Body, Context};
 use super::reply::Reply;
 use interventions::OperatorIntervention;
@@ -43,10 +44,11 @@ fn classify_for_audit(cx: &Context, body: &Body) -> Option<AuditedRequestKind> {
     {
         return None;
     }
-    let administration = targets::target_extractor(cx.api).map(AuditedRequestKind::Administration);
-    administration.or_else(|| {
-        OperatorIntervention::from_request(cx, body).map(AuditedRequestKind::Intervention)
-    })
+    match apis::rules(cx.api).audit {
+        Audit::Never => None,
+        Audit::Always(extractor) => Some(AuditedRequestKind::Administration(extractor)),
+        Audit::Only(recognize) => recognize(cx, body).map(AuditedRequestKind::Intervention),
+    }
 }
 
 /// Whether this is a `WriteTxnMarkers` request from a transaction coordinator, rather than from an

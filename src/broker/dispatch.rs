@@ -29,6 +29,7 @@ use ottla_wire::private;
 use ottla_wire::reader::Reader;
 
 use super::Broker;
+use super::apis::{is_for_controller, is_served_on_quorum_listener};
 use super::audit;
 use super::context::{Body, ConnectionContext, Context};
 use super::core::Core;
@@ -326,38 +327,6 @@ fn is_long_running_request(cx: &Context, body: &Body) -> bool {
     }
 }
 
-/// Whether brokers normally forward requests of `api` to the controller.
-pub fn is_for_controller(api: ApiKey) -> bool {
-    matches!(
-        api,
-        ApiKey::CreateTopics
-            | ApiKey::DeleteTopics
-            | ApiKey::CreatePartitions
-            | ApiKey::ElectLeaders
-            | ApiKey::ElectReplica
-            | ApiKey::RestoreTopic
-            | ApiKey::PurgeTopic
-            | ApiKey::DeferTxnMarker
-            | ApiKey::AlterPartitionReassignments
-            | ApiKey::ListPartitionReassignments
-            | ApiKey::AlterConfigs
-            | ApiKey::IncrementalAlterConfigs
-            | ApiKey::DescribeQuorum
-            | ApiKey::AddRaftVoter
-            | ApiKey::RemoveRaftVoter
-            | ApiKey::TransferQuorum
-            | ApiKey::DescribeNodes
-            | ApiKey::UpdateMirror
-            | ApiKey::UpdateRemote
-            | ApiKey::UpdateFeatures
-            | ApiKey::UnregisterBroker
-            | ApiKey::CreateAcls
-            | ApiKey::DeleteAcls
-            | ApiKey::AlterClientQuotas
-            | ApiKey::AlterUserScramCredentials
-    )
-}
-
 /// Whether no authorizer is configured and every client listener requires authentication.
 /// Authentication is then the only access control, and an anonymous client on the quorum's listener
 /// would bypass it.
@@ -384,22 +353,6 @@ fn is_login_the_only_access_control(broker: &Broker) -> bool {
         .flat_map(|it| &it.endpoints)
         .peekable();
     endpoints.peek().is_some() && endpoints.all(|it| it.security_protocol != plain)
-}
-
-/// Whether the quorum's listener serves `api` to clients (KIP-919). The APIs that it serves need no
-/// replicas or coordinators.
-pub(crate) fn is_served_on_quorum_listener(api: ApiKey) -> bool {
-    is_for_controller(api)
-        || matches!(
-            api,
-            ApiKey::ApiVersions
-                | ApiKey::SaslHandshake
-                | ApiKey::SaslAuthenticate
-                | ApiKey::DescribeCluster
-                | ApiKey::DescribeConfigs
-                | ApiKey::DescribeAcls
-                | ApiKey::DescribeUserScramCredentials
-        )
 }
 
 /// Whether this node answers the request itself, although requests of its API are normally

@@ -10,6 +10,7 @@ pub mod activity;
 pub mod admin;
 mod admin_error;
 pub mod alter_partition;
+pub mod apis;
 pub mod apply;
 pub mod assign_replicas;
 mod audit;

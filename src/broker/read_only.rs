@@ -1,5 +1,5 @@
 //! Invariant X7: refuses clients' changes to a standby (a mirrored copy of another cluster), or to
-//! a cluster that was made read-only (decision 0052). `refuses_api` lists the affected APIs.
+//! a cluster that was made read-only (decision 0052). The table in `apis` names the affected APIs.
 //!
 //! A switch that has made the cluster read-only can still be undone. Applications are then only
 //! *paused*: an open transaction may finish, and everything else gets errors that the libraries
@@ -17,6 +17,7 @@ use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::header::OWN_CLIENT_ID;
 
+use crate::apis::{self, WhenReadOnly};
 use crate::context::Context;
 
 /// If the request must be refused because the cluster is read-only, returns why the cluster is
@@ -88,28 +89,11 @@ pub(crate) fn write_error(
 /// check, because the group coordinators refuse them.
 const fn refuses_api(reason: &ReadOnly, api: ApiKey, copies_users: bool) -> bool {
     let is_standby = matches!(reason, ReadOnly::Standby(_));
-    match api {
-        // A standby allows `DeleteTopics`, because deleting a topic is how an operator makes the
-        // mirror copy it again.
-        ApiKey::DeleteTopics => !is_standby,
-        ApiKey::AlterUserScramCredentials => !is_standby || copies_users,
-        ApiKey::Produce
-        | ApiKey::DeleteRecords
-        | ApiKey::CreateTopics
-        | ApiKey::CreatePartitions
-        | ApiKey::CreateAcls
-        | ApiKey::DeleteAcls
-        | ApiKey::AlterClientQuotas
-        | ApiKey::OffsetCommit
-        | ApiKey::TxnOffsetCommit
-        | ApiKey::AddOffsetsToTxn
-        | ApiKey::OffsetDelete
-        | ApiKey::DeleteGroups
-        | ApiKey::ShareFetch
-        | ApiKey::ShareAcknowledge
-        | ApiKey::AlterShareGroupOffsets
-        | ApiKey::DeleteShareGroupOffsets => true,
-        _ => false,
+    match apis::rules(api).when_read_only {
+        WhenReadOnly::Allowed => false,
+        WhenReadOnly::Refused => true,
+        WhenReadOnly::RefusedExceptOnStandby => !is_standby,
+        WhenReadOnly::RefusedUnlessUsersAreLocal => !is_standby || copies_users,
     }
 }
 

@@ -11,7 +11,6 @@ use ottla_coordinator::transaction::state::State;
 use ottla_metadata::mirror::USERS_SCOPE;
 use ottla_metadata::{MetadataImage, TopicId};
 use ottla_security::shortened;
-use ottla_wire::api::ApiKey;
 use ottla_wire::messages::describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use ottla_wire::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use ottla_wire::messages::leave_group::{LeaveGroupRequest, LeaveGroupResponse};
@@ -25,7 +24,7 @@ use crate::transactions;
 /// The prefix of the default client id of Kafka's admin client, which Kafka's scripts use.
 const ADMIN_CLIENT_ID_PREFIX: &str = "adminclient-";
 
-pub(super) enum OperatorIntervention {
+pub(crate) enum OperatorIntervention {
     /// An `InitProducerId` request that fences the current producer of the transactional id `id`.
     /// `was_open` says whether that producer had an open transaction, which the request aborts.
     ProducerTakeover { id: String, was_open: bool },
@@ -46,34 +45,41 @@ fn is_from_admin_tool(cx: &Context) -> bool {
         && !cx.is_internal_request()
 }
 
-impl OperatorIntervention {
-    /// Classifies a request that may be an operator's action. [`Self::check_needs_audit`] then
-    /// decides whether to audit it.
-    pub(super) fn from_request(cx: &Context, body: &Body) -> Option<Self> {
-        match cx.api {
-            ApiKey::InitProducerId => {
-                let asked = InitProducerIdRequest::decode(&mut body.reader(), cx.version).ok()?;
-                // A request with a producer id only bumps the sender's own epoch, so it is not
-                // audited.
-                let id = asked.transactional_id.filter(|_| asked.producer_id < 0)?;
-                Some(Self::ProducerTakeover {
-                    id: id.into_owned(),
-                    was_open: false,
-                })
-            }
-            ApiKey::OffsetCommit if is_from_admin_tool(cx) => {
-                let asked = OffsetCommitRequest::decode(&mut body.reader(), cx.version).ok()?;
-                asked.member_id.is_empty().then_some(Self::OffsetReset)
-            }
-            ApiKey::LeaveGroup if is_from_admin_tool(cx) => Some(Self::MemberRemoval),
-            ApiKey::DescribeMirrors => {
-                let asked = DescribeMirrorsRequest::decode(&mut body.reader(), cx.version).ok()?;
-                (asked.scope == USERS_SCOPE).then_some(Self::CredentialExport)
-            }
-            _ => None,
-        }
-    }
+/// Classifies a request that may be an operator's action.
+/// [`OperatorIntervention::check_needs_audit`] then decides whether to audit it.
+pub(crate) type Recognizer = fn(&Context, &Body) -> Option<OperatorIntervention>;
 
+pub(crate) fn producer_takeover(cx: &Context, body: &Body) -> Option<OperatorIntervention> {
+    let asked = InitProducerIdRequest::decode(&mut body.reader(), cx.version).ok()?;
+    // A request with a producer id only bumps the sender's own epoch, so it is not audited.
+    let id = asked.transactional_id.filter(|_| asked.producer_id < 0)?;
+    Some(OperatorIntervention::ProducerTakeover {
+        id: id.into_owned(),
+        was_open: false,
+    })
+}
+
+pub(crate) fn offset_reset(cx: &Context, body: &Body) -> Option<OperatorIntervention> {
+    if !is_from_admin_tool(cx) {
+        return None;
+    }
+    let asked = OffsetCommitRequest::decode(&mut body.reader(), cx.version).ok()?;
+    asked
+        .member_id
+        .is_empty()
+        .then_some(OperatorIntervention::OffsetReset)
+}
+
+pub(crate) fn member_removal(cx: &Context, _: &Body) -> Option<OperatorIntervention> {
+    is_from_admin_tool(cx).then_some(OperatorIntervention::MemberRemoval)
+}
+
+pub(crate) fn credential_export(cx: &Context, body: &Body) -> Option<OperatorIntervention> {
+    let asked = DescribeMirrorsRequest::decode(&mut body.reader(), cx.version).ok()?;
+    (asked.scope == USERS_SCOPE).then_some(OperatorIntervention::CredentialExport)
+}
+
+impl OperatorIntervention {
     /// Whether the request must be audited. An `InitProducerId` is audited only if it comes from an
     /// admin tool or finds a transaction open. Call this before the request is handled, because
     /// handling aborts the open transaction.

@@ -10,8 +10,8 @@ use ottla_wire::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 
+use crate::apis::is_served_on_quorum_listener;
 use crate::context::Context;
-use crate::dispatch::is_served_on_quorum_listener;
 use crate::reply::Reply;
 use crate::transactions;
 

@@ -14,10 +14,11 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use ottla_quorum::{BrokerConnection, CallAnswer, ServeBrokers};
 
+use crate::broker::apis::is_for_controller;
 use crate::broker::context::ConnectionContext;
 use crate::broker::controller_service::{ControllerService, encode};
 use crate::broker::core::Core;
-use crate::broker::dispatch::{Dispatcher, is_for_controller};
+use crate::broker::dispatch::Dispatcher;
 use crate::broker::{Broker, backlog, relay};
 use crate::checkup::Checkups;
 use crate::metadata::{BrokerEpoch, BrokerId};
