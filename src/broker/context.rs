@@ -23,7 +23,7 @@ use ottla_telemetry::holdings::Holder;
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::frame;
-use ottla_wire::header::OWN_CLIENT_ID;
+use ottla_wire::own_client::is_own_client;
 use ottla_wire::reader::{DecodeError, Reader};
 use ottla_wire::writer::Writer;
 
@@ -213,10 +213,9 @@ impl Context {
         }
     }
 
-    /// Whether the request has the client id of the `ottla` CLI and console. Any client can send
-    /// this id, so it grants no permission.
-    pub(crate) fn has_ottla_client_id(&self) -> bool {
-        self.client_id.as_deref() == Some(OWN_CLIENT_ID)
+    /// Whether the request comes from the command line, the console or a mirror.
+    pub(crate) fn is_from_own_client(&self) -> bool {
+        self.client_id.as_deref().is_some_and(is_own_client)
     }
 
     /// Whether a node made the request on its own behalf, for example for a mirror. Such requests

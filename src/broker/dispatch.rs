@@ -241,7 +241,7 @@ impl Dispatcher {
 fn route(cx: Context, body: Body) -> Reply {
     if matches!(cx.api, ApiKey::Metadata | ApiKey::FindCoordinator)
         && cx.broker.contact.has_misleading_metadata()
-        && !cx.has_ottla_client_id()
+        && !cx.is_from_own_client()
     {
         // Close the connection, so that the client gets current metadata from another broker.
         // ottla's own tools are still served, so that operators can diagnose this broker.

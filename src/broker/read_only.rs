@@ -15,7 +15,6 @@ use ottla_metadata::mirror::ReadOnly;
 
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
-use ottla_wire::header::OWN_CLIENT_ID;
 
 use crate::apis::{self, WhenReadOnly};
 use crate::context::Context;
@@ -39,8 +38,7 @@ pub(crate) fn refusal_reason_in_image(cx: &Context, image: &MetadataImage) -> Op
 /// Whether a client that the read-only cluster refuses should be able to go on later. The `ottla`
 /// command gets the reason at once.
 pub(crate) fn only_pauses(cx: &Context) -> bool {
-    cx.client_id.as_deref() != Some(OWN_CLIENT_ID)
-        && cx.broker.metadata.load().mirrors().standby().is_none()
+    !cx.is_from_own_client() && cx.broker.metadata.load().mirrors().standby().is_none()
 }
 
 /// The error with which a request is refused on its arrival. A paused client's writes pass, and are

@@ -8,7 +8,8 @@ use std::time::Duration;
 use ottla_net::peer::{PeerConnection, PeerError, PeerLimits};
 use ottla_wire::api::ApiKey;
 use ottla_wire::frame::encode_request;
-use ottla_wire::header::{OWN_CLIENT_ID, RequestHeader};
+use ottla_wire::header::RequestHeader;
+use ottla_wire::own_client;
 use ottla_wire::writer::{EncodeError, Segments};
 
 use super::address::HostPort;
@@ -205,7 +206,7 @@ fn frame(
         api: request.api(),
         version,
         correlation_id,
-        client_id: Some(OWN_CLIENT_ID.into()),
+        client_id: Some(own_client::CLIENT_ID.into()),
     };
     encode_request(&header, |writer| request.write(writer, version))
 }

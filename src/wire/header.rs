@@ -12,9 +12,6 @@ use crate::{
     writer::Writer,
 };
 
-/// The client id of ottla's command line and console.
-pub const OWN_CLIENT_ID: &str = "ottla-cli";
-
 /// The header of a request to one of our APIs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader<'a> {

@@ -17,6 +17,7 @@ pub mod frame;
 pub mod groups;
 pub mod header;
 pub mod messages;
+pub mod own_client;
 pub mod private;
 pub mod reader;
 pub mod records;

@@ -12,9 +12,9 @@ mod reversal;
 mod standby;
 mod stops;
 
-use ottla::wire::header::OWN_CLIENT_ID;
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla::wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
+use ottla::wire::own_client;
 use ottla::wire::records::Records;
 use serde_json::Value;
 
@@ -113,7 +113,7 @@ fn batches(lab: &Lab) -> Vec<u8> {
         partitions,
         ..FetchTopic::default()
     }];
-    lab.connect(1).named(OWN_CLIENT_ID).call(
+    lab.connect(1).named(own_client::CLIENT_ID).call(
         12,
         &FetchRequest {
             topics,

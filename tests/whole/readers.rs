@@ -7,8 +7,8 @@ mod holes;
 
 use ottla::clock::wall;
 use ottla::wire::error_code::ErrorCode;
-use ottla::wire::header::OWN_CLIENT_ID;
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
+use ottla::wire::own_client;
 use ottla::wire::records::Records;
 use ottla_storage::batch::{BatchBuilder, Batches, NewRecord, ProducerStamp};
 use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
@@ -142,7 +142,7 @@ fn write(lab: &Lab, records: impl IntoIterator<Item = (String, Option<&'static s
 /// Waits until ottla's own client finds records at exactly these offsets, and empty batches at all
 /// others below `end`.
 fn until_compacted(lab: &Lab, end: i64, full: &[i64]) {
-    let mut own = lab.connect(1).named(OWN_CLIENT_ID);
+    let mut own = lab.connect(1).named(own_client::CLIENT_ID);
     let empty = (0..end).filter(|it| !full.contains(it)).collect();
     let expected = (full.to_vec(), empty);
     until_answer(|| batches(&mut own, end, 1 << 20), |it| *it == expected);
@@ -168,7 +168,11 @@ fn a_consumer_gets_no_empty_batch_and_needs_no_more_fetches_for_that() {
         let found = batches(&mut client, 200, bytes_max);
         assert_eq!(found, (full.clone(), Vec::new()), "{bytes_max}");
     }
-    let as_stored = responses(&mut lab.connect(1).named(OWN_CLIENT_ID), 200, 1 << 20);
+    let as_stored = responses(
+        &mut lab.connect(1).named(own_client::CLIENT_ID),
+        200,
+        1 << 20,
+    );
     assert!(responses(&mut client, 200, 1 << 20).len() <= as_stored.len());
 }
 

@@ -41,7 +41,7 @@ pub(crate) enum OperatorIntervention {
 /// flood the audit log.
 fn is_from_admin_tool(cx: &Context) -> bool {
     let is_admin = |id: &str| id.starts_with(ADMIN_CLIENT_ID_PREFIX);
-    (cx.has_ottla_client_id() || cx.client_id.as_deref().is_some_and(is_admin))
+    (cx.is_from_own_client() || cx.client_id.as_deref().is_some_and(is_admin))
         && !cx.is_internal_request()
 }
 

@@ -112,7 +112,7 @@ fn list_brokers(
         .admin
         .quorum
         .leader()
-        .filter(|_| cx.has_ottla_client_id());
+        .filter(|_| cx.is_from_own_client());
     let separate = leader.filter(|id| image.node(*id).is_some_and(|node| !node.is_broker));
     let controller = separate.unwrap_or_else(|| cx.broker.controller_id(image));
     (Some(controller), brokers.collect())

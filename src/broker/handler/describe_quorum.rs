@@ -138,10 +138,7 @@ fn replica_state(metrics: &Metrics, node: NodeId, member: &Member) -> ReplicaSta
 /// Lists the voters' endpoints. The observers' endpoints are added only for ottla's own client:
 /// Kafka omits them, and they would change the output of Kafka's quorum tool.
 fn node_endpoints(cx: &Context, metrics: &Metrics) -> Vec<Node<'static>> {
-    let observers = metrics
-        .observers
-        .iter()
-        .filter(|_| cx.has_ottla_client_id());
+    let observers = metrics.observers.iter().filter(|_| cx.is_from_own_client());
     let nodes = metrics
         .voters
         .iter()

@@ -59,7 +59,6 @@ use std::time::Duration;
 use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, MetadataImage, TopicId};
 use ottla_telemetry::clock;
 use ottla_wire::Uuid;
-use ottla_wire::header::OWN_CLIENT_ID;
 use ottla_wire::messages::fetch::{FetchRequest, FetchResponse};
 use ottla_wire::reader::DecodeError;
 
@@ -334,7 +333,7 @@ fn decode_fetch(cx: &Context, body: &Body) -> Result<Fetch, DecodeError> {
             origin: Some((cx.connection.listener.clone(), cx.connection.peer.ip())),
             groups: cx.connection.groups(),
         },
-        is_stock_consumer: follower.is_none() && cx.client_id.as_deref() != Some(OWN_CLIENT_ID),
+        is_stock_consumer: follower.is_none() && !cx.is_from_own_client(),
         session,
         arrived_at: grant.map(|_| clock::uptime()),
     })

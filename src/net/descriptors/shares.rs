@@ -6,7 +6,7 @@
 //! node with few partitions can give most of its descriptors to clients.
 
 use ottla_security::principal;
-use ottla_wire::header::OWN_CLIENT_ID;
+use ottla_wire::own_client::is_own_client;
 
 use crate::peers::{BROKER_CLIENT_ID, CONTROLLER_CLIENT_ID, FOLLOWER_CLIENT_ID};
 
@@ -165,7 +165,7 @@ impl CallerKind {
         if has_nodes_id || is_private_call || principal::is_node(principal) {
             return Self::Node;
         }
-        if client_id == OWN_CLIENT_ID {
+        if is_own_client(client_id) {
             return Self::Tool;
         }
         Self::Client

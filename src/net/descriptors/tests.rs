@@ -1,6 +1,6 @@
 //! Tests of which connections a node accepts when it runs short of file descriptors.
 
-use ottla_wire::header::OWN_CLIENT_ID;
+use ottla_wire::own_client;
 use tokio::sync::oneshot::error::TryRecvError;
 
 use super::*;
@@ -61,7 +61,7 @@ fn nodes_and_the_cli_can_connect_when_other_clients_are_refused() {
     let _leaked = ["a", "b", "c", "d", "e"].map(|id| connect_until_refused(&entrance, id));
     assert!(try_connect(&entrance, principal::ANONYMOUS, "other").is_none());
     let shares = entrance.descriptors.shares;
-    let tools = connect_until_refused(&entrance, OWN_CLIENT_ID);
+    let tools = connect_until_refused(&entrance, own_client::CLIENT_ID);
     let followers = connect_until_refused(&entrance, FOLLOWER_CLIENT_ID);
     assert_eq!(tools.len(), shares.tools);
     assert_eq!(followers.len(), shares.nodes);

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use ottla::wire::error_code::ErrorCode;
-use ottla::wire::header::OWN_CLIENT_ID;
+use ottla::wire::own_client;
 
 use super::{Fetched, batches, fetch, request};
 use crate::lab::{Lab, until, until_answer};
@@ -37,7 +37,7 @@ fn a_consumer_waits_at_a_hole_without_an_error_and_goes_on_after_the_skip() {
         fetch(&mut client, &at_hole),
         Fetched::nothing(ErrorCode::None)
     );
-    let own = fetch(&mut lab.connect(1).named(OWN_CLIENT_ID), &at_hole);
+    let own = fetch(&mut lab.connect(1).named(own_client::CLIENT_ID), &at_hole);
     assert_eq!(own.error, ErrorCode::KafkaStorageError);
 
     // The hole does not end the wait for the record of another partition.
