@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ottla_client::{Client, ClientError, Link, Metadata, Said, tls_way_out};
 use ottla_platform::collect::CollectTree as _;
+use ottla_security::tls;
 use ottla_telemetry::problems::{Code, Listing, OF_CONTROLLERS, OF_NODE, Problem, Severity};
 use ottla_wire::error_code::ErrorCode;
 
@@ -217,9 +218,9 @@ fn unreachable(broker: i32, error: &ClientError) -> Problem {
     }
 }
 
-/// The cure for a TLS handshake that has failed for this `reason`.
-pub(crate) fn tls_cure(reason: &str) -> &'static str {
-    if reason.contains("expired") {
+/// The cure for a TLS handshake that has failed.
+pub(crate) fn tls_cure(reason: &tls::Failure) -> &'static str {
+    if reason.cause == tls::Cause::Expired {
         Code::CertificateExpiring.cure()
     } else {
         tls_way_out(reason)
@@ -263,7 +264,7 @@ mod tests {
     fn an_expired_certificate_is_not_blamed_on_the_firewall() {
         let error = ClientError::Tls {
             address: "127.0.0.1:9092".parse().unwrap(),
-            reason: "the certificate has expired".to_owned(),
+            reason: tls::explain(&std::io::Error::other("certificate expired")),
         };
         let problem = unreachable(1, &error);
         assert_eq!(problem.cure, Code::CertificateExpiring.cure());

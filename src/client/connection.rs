@@ -180,7 +180,7 @@ fn failed(address: &HostPort, security: &Security, api: ApiKey, error: PeerError
             is_advertised: false,
         },
         PeerError::Tls(reason) => ClientError::Tls { address, reason },
-        PeerError::Login(reason) => security.refused_login(address, reason),
+        PeerError::Login(failure) => security.refused_login(address, &failure),
         PeerError::Closed(cause) => ClientError::Closed { address, cause },
         PeerError::Timeout { after } => ClientError::Timeout {
             address,

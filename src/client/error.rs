@@ -4,6 +4,7 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
+use ottla_security::tls;
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::reader::DecodeError;
@@ -45,7 +46,10 @@ pub enum ClientError {
     )]
     NeedsTls { address: HostPort },
     #[error("no TLS connection to {address}: {reason}; {}", tls_way_out(reason))]
-    Tls { address: HostPort, reason: String },
+    Tls {
+        address: HostPort,
+        reason: tls::Failure,
+    },
     /// No request was sent. A broker that stops looks the same.
     #[error(
         "{address} closed the connection during the TLS handshake ({cause}); if its listener has no \

@@ -5,21 +5,16 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use ottla_net::peer::{PeerConnection, PeerError, PeerLimits};
+use ottla_net::peer::{LoginFailure, PeerConnection, PeerError, PeerLimits};
 use ottla_security::ClientSecurity;
 use ottla_security::client::Login;
 use ottla_security::files::has_stray_space;
-use ottla_security::tls::ClientTls;
+use ottla_security::tls::{self, Cause, ClientTls};
 
 use super::address::HostPort;
 use super::error::ClientError;
 use super::relay::Relay;
 use super::renewal::{Renewal, Shortage, Supply};
-
-/// How [`PeerError::Login`] begins when the mechanism is refused; the offered ones follow.
-const NOT_OFFERED: &str = "the listener does not offer";
-/// How it begins when the listener has no SASL.
-const NO_LOGINS: &str = "the listener has no";
 
 /// The default is a plain connection without a login.
 #[derive(Debug, Default)]
@@ -97,15 +92,12 @@ impl Security {
         limits: PeerLimits,
     ) -> Result<PeerConnection, PeerError> {
         let opened = self.open_with(address, limits, self.login()).await;
-        let offered = match &opened {
-            Err(PeerError::Login(reason)) if reason.starts_with(NOT_OFFERED) => {
-                reason.split_once(", but ").unwrap_or_default().1
-            }
-            _ => return opened,
+        let Err(PeerError::Login(LoginFailure::NotOffered { offered, .. })) = &opened else {
+            return opened;
         };
         let is_offered = |login: &Login| {
             let name = login.mechanism().name();
-            offered.split(", ").any(|one| one == name)
+            offered.iter().any(|one| one == name)
         };
         let Some(other) = self.logins.iter().position(is_offered) else {
             return opened;
@@ -141,7 +133,7 @@ impl Security {
             ClientError::Closed { address, cause }
                 if has_tls && cause.kind() == io::ErrorKind::InvalidData =>
             {
-                let reason = cause.to_string();
+                let reason = tls::Failure::of(&cause);
                 ClientError::Tls { address, reason }
             }
             // The login reports its own failure with this kind.
@@ -154,43 +146,42 @@ impl Security {
         }
     }
 
-    pub(super) fn refused_login(&self, address: HostPort, reason: String) -> ClientError {
-        let way_out = match self.login() {
-            Some(Login::Node(_)) => {
+    pub(super) fn refused_login(&self, address: HostPort, failure: &LoginFailure) -> ClientError {
+        let way_out = match (self.login(), failure) {
+            (Some(Login::Node(_)), _) => {
                 "--secret-file must hold the secret that the nodes were started with"
             }
-            _ if reason.starts_with(NO_LOGINS) => {
+            (_, LoginFailure::NoLogins(_)) => {
                 "leave out --user and --token-file, or name a SASL listener with --bootstrap"
             }
-            _ if reason.starts_with(NOT_OFFERED) => "choose a mechanism with --mechanism",
-            Some(Login::Password(login)) if has_stray_space(&login.password) => {
+            (_, LoginFailure::NotOffered { .. }) => "choose a mechanism with --mechanism",
+            (Some(Login::Password(login)), _) if has_stray_space(&login.password) => {
                 "the password has leading or trailing spaces, or a second line, which count as \
                  part of it: remove them from the password file or variable"
             }
-            Some(Login::Token(_)) => "the node's log says what is wrong with the token",
+            (Some(Login::Token(_)), _) => "the node's log says what is wrong with the token",
             _ => "check --user and the password, and --mechanism if the user has only one",
         };
         ClientError::Login {
             address,
-            reason,
+            reason: failure.to_string(),
             way_out,
         }
     }
 }
 
-/// What to do about a TLS handshake that failed for this reason.
-pub fn tls_way_out(reason: &str) -> &'static str {
-    if reason.contains("does not speak TLS") {
-        "leave out --tls and --tls-ca, or name another port"
-    } else if reason.contains("ssl.allow.legacy.certificates") {
-        "for this command, put the setting into the file of --command-config, or set OTTLA_SSL_ALLOW_LEGACY_CERTIFICATES=true"
-    } else if reason.contains("fatal alert") {
-        "if the listener asks for a certificate, give one that it trusts with --tls-cert and --tls-key"
-    } else if reason.contains("not valid for name") {
-        "connect with a host name that the certificate lists"
-    } else if reason.contains("certificate expired") {
-        "renew the node's certificate, or correct this machine's clock"
-    } else {
-        "give --tls-ca the node's certificate, or the one that has signed it"
+/// What to do about a TLS handshake that has failed.
+pub const fn tls_way_out(failure: &tls::Failure) -> &'static str {
+    match failure.cause {
+        Cause::NotTls => "leave out --tls and --tls-ca, or name another port",
+        Cause::LegacyCertificate => {
+            "for this command, put the setting into the file of --command-config, or set OTTLA_SSL_ALLOW_LEGACY_CERTIFICATES=true"
+        }
+        Cause::Alert => {
+            "if the listener asks for a certificate, give one that it trusts with --tls-cert and --tls-key"
+        }
+        Cause::WrongName => "connect with a host name that the certificate lists",
+        Cause::Expired => "renew the node's certificate, or correct this machine's clock",
+        Cause::Other => "give --tls-ca the node's certificate, or the one that has signed it",
     }
 }

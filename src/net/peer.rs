@@ -24,8 +24,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use ottla_config::security::Mechanism;
 use ottla_platform::socket::limit_unacknowledged;
 use ottla_security::ClientSecurity;
+use ottla_security::tls;
 use ottla_wire::writer::{EncodeError, Piece, Segments};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -69,10 +71,10 @@ pub enum PeerError {
     Connect(#[source] io::Error),
     /// The TLS handshake failed, so the request was not sent.
     #[error("TLS: {0}")]
-    Tls(String),
+    Tls(tls::Failure),
     /// The login failed, so the request was not sent.
     #[error("the login failed: {0}")]
-    Login(String),
+    Login(LoginFailure),
     /// The connection ended.
     #[error("the connection was lost: {0}")]
     Closed(#[source] io::Error),
@@ -102,6 +104,23 @@ pub enum PeerError {
     /// The request cannot be encoded.
     #[error("cannot encode the request: {0}")]
     Encode(#[source] EncodeError),
+}
+
+/// Why a login failed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum LoginFailure {
+    /// The listener has no SASL.
+    #[error("the listener has no {0} logins")]
+    NoLogins(Mechanism),
+    /// The listener has only other mechanisms.
+    #[error("the listener does not offer {tried}, but {}", offered.join(", "))]
+    NotOffered {
+        tried: Mechanism,
+        offered: Vec<String>,
+    },
+    /// The listener refused the credentials, or its response is invalid.
+    #[error("{0}")]
+    Refused(String),
 }
 
 /// An outgoing connection, on which several requests can be in flight.

@@ -234,7 +234,7 @@ impl Authority {
             let name = ServerName::try_from(name.as_str()).map_err(|error| error.to_string())?;
             trust
                 .verify_server_cert(own, &intermediates, &name, &[], tls::now())
-                .map_err(|error| tls::hinted(error.to_string()))?;
+                .map_err(|error| tls::explain(&error).to_string())?;
         }
         Ok(())
     }

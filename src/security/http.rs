@@ -22,7 +22,7 @@ const USER_AGENT: &str = concat!("ottla/", env!("CARGO_PKG_VERSION"));
 #[derive(Debug, thiserror::Error)]
 pub enum HttpError {
     #[error("TLS: {0}")]
-    Tls(String),
+    Tls(tls::Failure),
     #[error("no answer in time")]
     Timeout,
     #[error("the response is larger than {0} bytes")]
@@ -62,7 +62,7 @@ impl From<reqwest::Error> for HttpError {
         }
         let text = cause.to_string();
         if cause.is::<rustls::Error>() {
-            Self::Tls(tls::hinted(text))
+            Self::Tls(tls::explain(cause))
         } else if is_closed {
             Self::Closed(text)
         } else if cause.downcast_ref().is_some_and(hyper::Error::is_parse) {
@@ -98,7 +98,7 @@ pub fn client(
         Some(tls) => ClientConfig::clone(&tls.current()),
         None => ClientConfig::builder_with_provider(trust::provider().into())
             .with_safe_default_protocol_versions()
-            .map_err(|error| HttpError::Tls(error.to_string()))?
+            .map_err(|error| HttpError::Tls(tls::Failure::of(&error)))?
             .with_root_certificates(RootCertStore::empty())
             .with_no_client_auth(),
     };

@@ -7,6 +7,7 @@
 //! - Sessions are not resumed: every connection shows a certificate that is valid and trusted now.
 
 mod authorities;
+mod failure;
 mod inline;
 pub(crate) mod refused;
 pub(crate) mod replacement;
@@ -30,6 +31,7 @@ use super::keystore::{Contents, Purpose};
 use super::trust::{self, ClientTrust, ServerTrust};
 use super::{SetupError, files};
 
+pub use self::failure::{Cause, Failure, explain};
 pub use authorities::client_trusting;
 pub use refused::naming_refused_certificate;
 
@@ -388,61 +390,6 @@ fn certificates_in(
         return Err(SetupError::content(store, "has no certificate"));
     }
     Ok(contents.certificates)
-}
-
-/// Why a handshake failed, with the way out where rustls's words do not give it.
-pub fn explain(error: &std::io::Error) -> String {
-    hinted(error.to_string())
-}
-
-pub(super) fn hinted(text: String) -> String {
-    const UNTRUSTED: &str = "the certificate is not trusted, because it is not signed by an authority in the trust store";
-    const HINTS: [(&str, &str); 11] = [
-        ("UnknownIssuer", UNTRUSTED),
-        ("BadSignature", UNTRUSTED),
-        (
-            "UnsupportedCertVersion",
-            "the certificate is of X.509 version 1; issue it with an extension such as \
-             subjectAltName, or set ssl.allow.legacy.certificates=true",
-        ),
-        (
-            "CaUsedAsEndEntity",
-            "the certificate is marked as an authority; issue it with basicConstraints=CA:FALSE, or set ssl.allow.legacy.certificates=true",
-        ),
-        (
-            "not valid for any names",
-            "the certificate has no subjectAltName; issue it with one that names the host, or set \
-             ssl.allow.legacy.certificates=true if its CN does",
-        ),
-        ("NotValidForName", "the certificate does not name the host"),
-        (
-            "not valid for name",
-            "the certificate's subjectAltName must name the host",
-        ),
-        ("InvalidContentType", "the other side does not speak TLS"),
-        (
-            "SignatureAlgorithmsExtensionRequired",
-            "the other side offers only TLS 1.1 or older",
-        ),
-        (
-            "alert: UnknownCA",
-            "the other side does not trust the certificate that it was shown",
-        ),
-        (
-            "alert: CertificateUnknown",
-            "the other side does not accept the certificate that it was shown",
-        ),
-    ];
-    let text = match authorities::PROBLEM.get() {
-        Some(problem) if text.to_ascii_lowercase().contains("issuer") => {
-            format!("{text}; {problem}")
-        }
-        _ => text,
-    };
-    match HINTS.iter().find(|(sign, _)| text.contains(sign)) {
-        Some((_, hint)) => format!("{hint} ({text})"),
-        None => text,
-    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use ottla_client::{HostPort, Security, tls_way_out};
 use ottla_config::DEFAULT_HTTP;
+use ottla_security::tls::Cause;
 
 use ottla_security::client::Login;
 use ottla_security::http::{self, HttpError};
@@ -138,7 +139,7 @@ impl<'a> Site<'a> {
 
     fn explain(&self, error: HttpError) -> anyhow::Error {
         match error {
-            HttpError::Tls(reason) if reason.contains("InvalidContentType") => NoTls::Plain.into(),
+            HttpError::Tls(reason) if reason.cause == Cause::NotTls => NoTls::Plain.into(),
             HttpError::Tls(reason) => anyhow!("TLS: {reason}; {}", tls_way_out(&reason)),
             HttpError::Closed(_) if self.tls.is_some() => NoTls::Closed.into(),
             HttpError::Garbled(_) if self.tls.is_none() => {

@@ -17,7 +17,7 @@ use rustls::ClientConnection;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{PeerConnection, PeerError};
+use super::{LoginFailure, PeerConnection, PeerError};
 use crate::stream::Stream;
 use crate::tls::TlsStream;
 
@@ -35,9 +35,9 @@ pub(super) async fn run_tls_handshake(
 ) -> Result<Stream, PeerError> {
     let name = host.to_owned().try_into();
     let name = name.map_err(|_| {
-        PeerError::Tls(format!(
+        PeerError::Tls(tls::Failure::other(format!(
             "{host} is not a valid host name for a TLS certificate"
-        ))
+        )))
     })?;
     let connecting = TlsStream::establish(socket, || ClientConnection::new(tls.current(), name));
     match timeout(within, tls::naming_refused_certificate(connecting)).await {
@@ -65,11 +65,11 @@ pub(super) async fn log_in(
     let response = decode_sasl_response::<SaslHandshakeRequest<'_>>(&frame)?;
     if response.error_code.is_error() {
         return Err(PeerError::Login(match &*response.mechanisms {
-            [] => format!("the listener has no {mechanism} logins"),
-            offered => format!(
-                "the listener does not offer {mechanism}, but {}",
-                offered.join(", ")
-            ),
+            [] => LoginFailure::NoLogins(mechanism),
+            offered => LoginFailure::NotOffered {
+                tried: mechanism,
+                offered: offered.iter().map(ToString::to_string).collect(),
+            },
         }));
     }
     let (mut message, mut conversation) = login.begin();
@@ -87,13 +87,13 @@ pub(super) async fn log_in(
         let response = decode_sasl_response::<SaslAuthenticateRequest<'_>>(&frame)?;
         if response.error_code != ErrorCode::None {
             let told = response.error_message.as_deref();
-            return Err(PeerError::Login(
+            return Err(refused(
                 told.unwrap_or_else(|| response.error_code.message())
                     .to_owned(),
             ));
         }
         let next = conversation.answer(&response.auth_bytes);
-        let Some(next) = next.map_err(|error| PeerError::Login(error.to_string()))? else {
+        let Some(next) = next.map_err(|error| refused(error.to_string()))? else {
             let lifetime = u64::try_from(response.session_lifetime_ms).ok();
             return Ok(lifetime
                 .filter(|millis| *millis > 0)
@@ -101,6 +101,10 @@ pub(super) async fn log_in(
         };
         (message, conversation) = next;
     }
+}
+
+fn refused(reason: String) -> PeerError {
+    PeerError::Login(LoginFailure::Refused(reason))
 }
 
 async fn sasl_round_trip<R: Request>(
@@ -124,7 +128,5 @@ fn decode_sasl_response<R: Request>(frame: &[u8]) -> Result<R::Response<'_>, Pee
     let mut reader = Reader::new(frame);
     let response = decode_response_header(&mut reader, R::API, SASL_API_VERSION)
         .and_then(|_| R::decode_response(&mut reader, SASL_API_VERSION));
-    response.map_err(|error| {
-        PeerError::Login(format!("cannot decode the response to {}: {error}", R::API))
-    })
+    response.map_err(|error| refused(format!("cannot decode the response to {}: {error}", R::API)))
 }

@@ -161,7 +161,11 @@ mod tests {
         let url = Url::parse("https://login.example/keys").unwrap();
         let source = Source::Url(url, Route::new(None, None).unwrap());
         for (error, about_trust, about_proxy) in [
-            (HttpError::Tls("unknown".to_owned()).into(), true, false),
+            (
+                HttpError::Tls(crate::tls::Failure::other("unknown".to_owned())).into(),
+                true,
+                false,
+            ),
             (HttpError::Timeout.into(), false, true),
             (FetchError::Status(StatusCode::FORBIDDEN), false, false),
         ] {
