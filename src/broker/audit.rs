@@ -155,13 +155,7 @@ async fn write_outcome_to_audit_log(
         api: cx.api.name(),
         target: shortened(&target.name),
         detail: target.detail.as_deref(),
-        allowed: !matches!(
-            target.error,
-            ErrorCode::TopicAuthorizationFailed
-                | ErrorCode::GroupAuthorizationFailed
-                | ErrorCode::TransactionalIdAuthorizationFailed
-                | ErrorCode::ClusterAuthorizationFailed
-        ),
+        allowed: !target.error.is_denial(),
         error: if is_known {
             target.error.is_error().then(|| target.error.name())
         } else {

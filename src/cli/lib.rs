@@ -76,7 +76,7 @@ use std::future::Future;
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use ottla_client::{Client, HostPort, if_denied};
+use ottla_client::{Client, HostPort, if_denied, message};
 use ottla_config::NodeConfig;
 
 use self::acl::Denied;
@@ -468,18 +468,6 @@ async fn run_client_command(command: Command) -> anyhow::Result<()> {
     }
 }
 
-/// Formats the error and its causes. Omits a cause that the preceding text already contains.
-fn message(error: &anyhow::Error) -> String {
-    let mut message = error.to_string();
-    for cause in error.chain().skip(1).map(ToString::to_string) {
-        if !message.contains(&cause) {
-            message.push_str(": ");
-            message.push_str(&cause);
-        }
-    }
-    message
-}
-
 /// Client commands run on one thread, because they mostly wait for the network and the terminal.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_current_thread()
@@ -532,14 +520,6 @@ mod tests {
     #[test]
     fn the_definitions_are_consistent() {
         Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn a_cause_is_said_once() {
-        let error = anyhow::anyhow!("no such file").context("read a.toml");
-        assert_eq!(message(&error), "read a.toml: no such file");
-        let error = anyhow::anyhow!("no such file").context("read a.toml: no such file");
-        assert_eq!(message(&error), "read a.toml: no such file");
     }
 
     #[test]

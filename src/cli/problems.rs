@@ -1,6 +1,6 @@
 //! Collects the nodes' lists of problems, and prints them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::{Client, ClientError, Link, Metadata, Said, tls_way_out};
 use ottla_platform::collect::CollectTree as _;
@@ -15,15 +15,14 @@ use crate::value::rfc3339;
 const TOO_OLD: &str =
     "the broker does not list its problems; it is Apache Kafka or an older release of ottla";
 
-const COUNTS_AS_LIVE: &str = "is live but ";
-
 /// What the nodes have reported.
 #[derive(Debug, Default)]
 pub(crate) struct Reported {
     pub(crate) listing: Listing,
     /// The brokers that have sent their lists.
     pub(crate) brokers: BTreeSet<i32>,
-    pub(crate) unreachable: BTreeSet<i32>,
+    /// The brokers that have not answered, each with the reason.
+    pub(crate) unreachable: BTreeMap<i32, String>,
 }
 
 impl Reported {
@@ -49,7 +48,7 @@ impl Reported {
                 }
                 Ok(Err(reason)) => all.listing.skip(Some(id), reason),
                 Err(error) => {
-                    all.unreachable.insert(id);
+                    all.unreachable.insert(id, why_unreachable(&error));
                     all.listing.problems.push(unreachable(id, &error));
                 }
             }
@@ -110,7 +109,7 @@ impl Reported {
     pub(crate) fn note_lack_of_controller(&mut self) {
         let silent: Vec<_> = self
             .unreachable
-            .iter()
+            .keys()
             .map(|id| format!("broker:{id}"))
             .collect();
         // Its followers' reports would only blame the network.
@@ -120,7 +119,11 @@ impl Reported {
         });
         let problems = self.listing.problems.iter_mut();
         for problem in problems.filter(|it| it.known_code() == Some(Code::BrokerUnreachable)) {
-            problem.message = problem.message.replace(COUNTS_AS_LIVE, "");
+            if let Some(id) = named_broker(problem)
+                && let Some(reason) = self.unreachable.get(&id)
+            {
+                problem.reword(format!("broker {id} does not answer ({reason})"));
+            }
             if problem.cure == Code::BrokerUnreachable.cure() {
                 Code::BrokerDown.cure().clone_into(&mut problem.cure);
             }
@@ -199,9 +202,9 @@ async fn query_listing(
     })
 }
 
-fn unreachable(broker: i32, error: &ClientError) -> Problem {
+fn why_unreachable(error: &ClientError) -> String {
     // The usual texts of these errors give advice about the bootstrap address and --timeout.
-    let reason = match error {
+    match error {
         ClientError::Connect { address, cause, .. } => {
             format!("{address} does not accept connections: {cause}")
         }
@@ -209,8 +212,12 @@ fn unreachable(broker: i32, error: &ClientError) -> Problem {
             format!("{address} did not respond within {} ms", after.as_millis())
         }
         error => error.to_string(),
-    };
-    let message = format!("broker {broker} {COUNTS_AS_LIVE}does not answer ({reason})");
+    }
+}
+
+fn unreachable(broker: i32, error: &ClientError) -> Problem {
+    let reason = why_unreachable(error);
+    let message = format!("broker {broker} is live but does not answer ({reason})");
     let problem = Problem::new(Code::BrokerUnreachable, message).affecting("broker", [broker]);
     match error {
         ClientError::Tls { reason, .. } => problem.with_cure(tls_cure(reason)),

@@ -30,7 +30,7 @@ pub(super) use self::delete::{delete_request, is_internal, protected};
 pub(crate) use self::deleted::{how_to_restore, restorable};
 pub(super) use self::describe::topic_id;
 pub(super) use self::eligible::{Eligible, eligible_leaders};
-pub(super) use self::grow::add_partitions;
+pub(super) use self::grow::{GrowthRefused, add_partitions};
 pub(super) use self::settings::{MIN_INSYNC_REPLICAS, described, min_insync_replicas, settings};
 use super::output::{OutputFormat, Report, Table, print};
 use ottla_client::if_denied;
@@ -100,6 +100,8 @@ struct TopicOutcome {
     status: &'static str,
     /// Kafka's name of the error.
     error: Option<&'static str>,
+    #[serde(skip)]
+    code: ErrorCode,
     message: Option<String>,
     /// When a deleted topic that the cluster keeps will be purged.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -115,6 +117,7 @@ impl Outcomes {
             topic: topic.into(),
             status,
             error: None,
+            code: ErrorCode::None,
             message: None,
             kept_until_ms: None,
             groups: Vec::new(),
@@ -129,6 +132,7 @@ impl Outcomes {
             topic: topic.into(),
             status: "failed",
             error: Some(code.name()),
+            code,
             message: Some(message.unwrap_or_else(|| code.message()).to_owned()),
             kept_until_ms: None,
             groups: Vec::new(),

@@ -117,6 +117,17 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// The error code, if a broker has answered with one.
+    pub const fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Told { code, .. }
+            | Self::Refused { code, .. }
+            | Self::Topic { code, .. }
+            | Self::Partition { code, .. } => Some(*code),
+            _ => None,
+        }
+    }
+
     /// The broker may be gone for a moment: a later try, or another broker, may succeed.
     pub fn is_transient(&self) -> bool {
         matches!(
@@ -139,6 +150,18 @@ pub fn told(code: ErrorCode, message: Option<&str>) -> Result<(), ClientError> {
     let message = message.filter(|text| !text.is_empty());
     let message = message.unwrap_or_else(|| code.message()).to_owned();
     Err(ClientError::Told { code, message })
+}
+
+/// Formats the error and its causes. Omits a cause that the preceding text already contains.
+pub fn message(error: &anyhow::Error) -> String {
+    let mut message = error.to_string();
+    for cause in error.chain().skip(1).map(ToString::to_string) {
+        if !message.contains(&cause) {
+            message.push_str(": ");
+            message.push_str(&cause);
+        }
+    }
+    message
 }
 
 /// What to add to a message if it tells of a denial, by the code's name or in a broker's words.
@@ -211,4 +234,17 @@ pub fn printable(text: &str) -> String {
         }
     }
     clean
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cause_is_said_once() {
+        let error = anyhow::anyhow!("no such file").context("read a.toml");
+        assert_eq!(message(&error), "read a.toml: no such file");
+        let error = anyhow::anyhow!("no such file").context("read a.toml: no such file");
+        assert_eq!(message(&error), "read a.toml: no such file");
+    }
 }

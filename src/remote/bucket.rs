@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 
 use crate::budget::Budget;
 use crate::buffers::Buffers;
+use crate::cloud::reasons::is_throttling;
 use crate::manifest::ManifestCache;
 use crate::name::{Directory, Kind, Name};
 use crate::upload::CHUNK_BYTES;
@@ -78,12 +79,6 @@ pub struct Bucket {
     pub(crate) manifest_cache: RefCell<ManifestCache>,
     /// The buffers for large chunks. A small object would tie up more than its budget counts.
     buffers: Buffers,
-}
-
-/// Whether the error is a throttling response from S3, Azure or Google.
-pub(crate) fn is_throttling(error: &Error) -> bool {
-    const THROTTLING_SIGNS: [&str; 3] = ["SlowDown", "ServerBusy", "Too Many Requests"];
-    matches!(error, Error::Store(reason) if THROTTLING_SIGNS.iter().any(|it| reason.contains(it)))
 }
 
 /// Counts the attempts of one operation.

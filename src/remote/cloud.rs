@@ -3,7 +3,7 @@
 mod aws_profile;
 mod check;
 mod open;
-mod reasons;
+pub(crate) mod reasons;
 mod witness;
 
 use std::cell::Cell;
@@ -20,8 +20,8 @@ use object_store::path::Path;
 use object_store::{GetResult, GetResultPayload, ObjectStore, ObjectStoreExt};
 use tokio::time::Instant;
 
-use self::reasons::{Secrets, is_gone, is_refusal, reason_of, wants_checksum};
-use crate::bucket::{Attempts, is_throttling};
+use self::reasons::{Secrets, is_gone, is_refusal, is_throttling, reason_of, wants_checksum};
+use crate::bucket::Attempts;
 use crate::name::Name;
 use crate::transport::SILENT;
 use crate::{Error, Listed, Listing, Result, Store, Window};

@@ -67,11 +67,9 @@ pub struct AuditLog {
 impl AuditLog {
     pub(super) fn open(target: &AuditTarget, reporter: Reporter) -> Result<Self, SetupError> {
         if let AuditTarget::File(path) = target {
-            append_to(path).map_err(|cause| {
-                SetupError::content(
-                    format_args!("audit.log={}", path.display()),
-                    format_args!("cannot be written: {cause}"),
-                )
+            append_to(path).map_err(|source| SetupError::AuditLog {
+                path: path.clone(),
+                source,
             })?;
         }
         Ok(Self {

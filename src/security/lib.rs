@@ -60,6 +60,8 @@ pub enum SetupError {
          TLSv1.2 and TLSv1.3, with AES-GCM and ChaCha20"
     )]
     NoCipherSuite,
+    #[error("audit.log={} cannot be written: {source}", path.display())]
+    AuditLog { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Rules(#[from] subject::RuleError),
     #[error(transparent)]

@@ -104,6 +104,11 @@ impl Problem {
         self
     }
 
+    /// Replaces the message.
+    pub fn reword(&mut self, message: impl AsRef<str>) {
+        self.message = clipped(message.as_ref(), TEXT_CHARS_MAX);
+    }
+
     /// The code, if this release knows it.
     pub fn known_code(&self) -> Option<Code> {
         Code::ALL.iter().copied().find(|it| it.name() == self.code)

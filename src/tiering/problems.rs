@@ -35,8 +35,16 @@ pub(super) enum Subject {
     Restore(ReplicaKey),
 }
 
+/// The latest failure of some work.
+struct Failure {
+    text: String,
+    at: MonoMillis,
+    /// Whether the store holds objects of a later state of this cluster.
+    is_behind_store: bool,
+}
+
 #[derive(Default)]
-pub(super) struct Problems(RefCell<BTreeMap<Subject, (String, MonoMillis)>>);
+pub(super) struct Problems(RefCell<BTreeMap<Subject, Failure>>);
 
 impl Problems {
     /// Records the outcome of some work. `introduction` returns the text that precedes the error in
@@ -50,43 +58,53 @@ impl Problems {
         match result {
             Ok(_) => self.clear(subject),
             Err(Error::Outdated) => {}
-            Err(error) => self.set(subject, format!("{}{error}", introduction())),
+            Err(error) => self.set(
+                subject,
+                Failure {
+                    text: format!("{}{error}", introduction()),
+                    at: clock::mono(),
+                    is_behind_store: matches!(error, Error::OtherHistory),
+                },
+            ),
         }
     }
 
-    fn set(&self, subject: Subject, problem: String) {
+    fn set(&self, subject: Subject, failure: Failure) {
         let mut all = self.0.borrow_mut();
         if !all.contains_key(&subject) && (all.len() < SHOWN_MAX || subject <= Subject::Sweep) {
             tracing::warn!(
-                problem,
+                problem = failure.text,
                 "an operation on the object store has failed, and will be retried; see `ottla remote status`"
             );
         }
-        all.insert(subject, (problem, clock::mono()));
+        all.insert(subject, failure);
     }
 
     pub(super) fn clear(&self, subject: Subject) {
         let mut all = self.0.borrow_mut();
-        if let Some((problem, _)) = all.remove(&subject).filter(|_| all.len() < SHOWN_MAX) {
-            tracing::info!(problem, "a problem with the object store is resolved");
+        if let Some(failure) = all.remove(&subject).filter(|_| all.len() < SHOWN_MAX) {
+            tracing::info!(
+                problem = failure.text,
+                "a problem with the object store is resolved"
+            );
         }
     }
 
     pub(super) fn of(&self, subject: Subject) -> Option<String> {
-        self.0.borrow().get(&subject).map(|(text, _)| text.clone())
+        self.0.borrow().get(&subject).map(|it| it.text.clone())
     }
 
     pub(super) fn shown(&self) -> Vec<String> {
         let mut all = self.0.borrow_mut();
         let now = clock::mono();
-        all.retain(|subject, (_, at)| {
-            !matches!(subject, Subject::Read(_)) || now.since(*at) < READS_REMEMBERED_FOR
+        all.retain(|subject, failure| {
+            !matches!(subject, Subject::Read(_)) || now.since(failure.at) < READS_REMEMBERED_FOR
         });
         let more = (all.len() > SHOWN_MAX)
             .then(|| format!("{} more partitions have problems", all.len() - SHOWN_MAX));
         all.values()
             .take(SHOWN_MAX)
-            .map(|(text, _)| text.clone())
+            .map(|it| it.text.clone())
             .chain(more)
             .collect()
     }
@@ -95,7 +113,7 @@ impl Problems {
 /// This broker's entries in the list of problems. `status` is its own status.
 pub(super) fn entries(agent: &Agent, status: &RemoteStatus) -> Vec<Problem> {
     let mut found = agent.unreadable.problems(agent);
-    for (subject, (text, _)) in agent.problems.0.borrow().iter().take(SHOWN_MAX) {
+    for (subject, failure) in agent.problems.0.borrow().iter().take(SHOWN_MAX) {
         let (code, key) = match *subject {
             Subject::Store => (Code::StoreUnavailable, None),
             Subject::Settings => (Code::BackupSettingsDiffer, None),
@@ -106,10 +124,9 @@ pub(super) fn entries(agent: &Agent, status: &RemoteStatus) -> Vec<Problem> {
             | Subject::Retention(key)
             | Subject::Restore(key) => (Code::TieringFailed, Some(key)),
         };
-        let problem =
-            Problem::new(code, text).affecting("partition", key.map(|it| agent.name_of(it)));
-        let is_behind = text.ends_with(&Error::OtherHistory.to_string());
-        found.push(if is_behind {
+        let problem = Problem::new(code, &failure.text)
+            .affecting("partition", key.map(|it| agent.name_of(it)));
+        found.push(if failure.is_behind_store {
             problem.with_cure("see \"After a return to a disk snapshot\" in docs/tiered-storage.md")
         } else {
             problem

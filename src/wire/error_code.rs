@@ -36,6 +36,18 @@ macro_rules! error_codes {
                 }
             }
 
+            /// Whether an ACL has denied the request.
+            pub fn is_denial(self) -> bool {
+                matches!(
+                    self,
+                    Self::TopicAuthorizationFailed
+                        | Self::GroupAuthorizationFailed
+                        | Self::TransactionalIdAuthorizationFailed
+                        | Self::ClusterAuthorizationFailed
+                        | Self::DelegationTokenAuthorizationFailed
+                )
+            }
+
             /// Whether the same request may succeed later, so clients retry on their own.
             pub fn is_retriable(self) -> bool {
                 match self {

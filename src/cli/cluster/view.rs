@@ -162,10 +162,10 @@ impl View {
         hanging.extend(reported.hanging().iter().filter(|id| live.contains(id)));
         reported.withdraw_advice_to_start(&hanging);
         // A broker that hangs would also delay every further request.
-        live.retain(|id| !reported.unreachable.contains(id));
+        live.retain(|id| !reported.unreachable.contains_key(id));
         metadata
             .brokers
-            .retain(|id, _| !reported.unreachable.contains(id));
+            .retain(|id, _| !reported.unreachable.contains_key(id));
         let (bad_directories, damage) = tokio::join!(
             disks::query(client, &live),
             Damage::query(client, &metadata)
@@ -192,7 +192,11 @@ impl View {
     /// Only a controller fences brokers, so without one the metadata go on calling them live.
     fn doubt_silent_brokers(&mut self) {
         let silent = &self.reported.unreachable;
-        for broker in self.brokers.iter_mut().filter(|it| silent.contains(&it.id)) {
+        for broker in self
+            .brokers
+            .iter_mut()
+            .filter(|it| silent.contains_key(&it.id))
+        {
             broker.state = UNREACHABLE;
             self.live_brokers -= 1;
         }

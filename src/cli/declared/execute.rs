@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use ottla_client::{Client, ClientError, if_denied, told};
+use ottla_client::{Client, ClientError, told};
 use ottla_config::Secret;
 use ottla_metadata::acl::{Acl, Permission};
 use ottla_metadata::remote::TIERING;
 use ottla_security::files::has_stray_space;
 use ottla_security::principal::EVERYBODY;
+use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -63,8 +64,7 @@ impl<'a> Executor<'a> {
             {
                 return vec![refusal];
             }
-            let is_denial = !if_denied(&refusal).is_empty();
-            let may_be_granted = is_denial && steps.iter().any(|it| grants(it, caller));
+            let may_be_granted = is_denial(&error) && steps.iter().any(|it| grants(it, caller));
             if may_be_granted || steps.iter().any(|earlier| depends_on(step, earlier)) {
                 say(&format!(
                     "warning: this fails unless an earlier step of the plan makes it valid: {refusal}"
@@ -240,6 +240,14 @@ fn depends_on(step: &Step, earlier: &Step) -> bool {
         }
         _ => false,
     }
+}
+
+fn is_denial(error: &anyhow::Error) -> bool {
+    let of_growth = error
+        .downcast_ref()
+        .map(|it: &topic::GrowthRefused| it.code);
+    let code = of_growth.or_else(|| error.downcast_ref().and_then(ClientError::code));
+    code.is_some_and(ErrorCode::is_denial)
 }
 
 /// Whether a step may give the caller a permission.

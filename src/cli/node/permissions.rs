@@ -1,25 +1,24 @@
 //! Explains why a node may not use its data directory. In a container, neither the user nor the
 //! volume's owner is obvious.
 
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
-use rustix::io::Errno;
 use rustix::process::{getegid, geteuid};
 
-/// Adds the node's user and the directory's owner to an error that says that access to one of
-/// `dirs` was denied.
+/// Adds the node's user and the directory's owner to a denied access, if the node may not use one of
+/// `dirs`.
 pub(super) fn explain(error: anyhow::Error, dirs: &[PathBuf]) -> anyhow::Error {
-    let message = crate::message(&error);
-    if !message.contains(&Errno::ACCESS.to_string()) {
+    let mut causes = error
+        .chain()
+        .filter_map(|it| it.downcast_ref::<io::Error>());
+    if !causes.any(|it| it.kind() == io::ErrorKind::PermissionDenied) {
         return error;
     }
-    let mut named = dirs
-        .iter()
-        .filter(|dir| message.contains(&*dir.to_string_lossy()));
-    match named.find_map(|dir| describe_obstacle(dir)) {
-        Some(obstacle) => anyhow::anyhow!("{message}. {obstacle}"),
+    match dirs.iter().find_map(|dir| describe_obstacle(dir)) {
+        Some(obstacle) => anyhow::anyhow!("{}. {obstacle}", crate::message(&error)),
         None => error,
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::Result;
+use anyhow::bail;
 use ottla_client::{Client, Topics};
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
@@ -50,14 +51,21 @@ pub(crate) async fn add_partitions(
 ) -> Result<()> {
     let mut outcomes = Outcomes::default();
     extend(client, topics, count, is_dry_run, &mut outcomes).await?;
-    match outcomes
-        .topics
-        .into_iter()
-        .find_map(|it| it.error.and(it.message))
-    {
-        Some(refusal) => Err(anyhow::Error::msg(refusal)),
+    match outcomes.topics.into_iter().find(|it| it.code.is_error()) {
+        Some(failed) => bail!(GrowthRefused {
+            code: failed.code,
+            message: failed.message.unwrap_or_default(),
+        }),
         None => Ok(()),
     }
+}
+
+/// A broker has refused to add partitions.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct GrowthRefused {
+    pub(crate) code: ErrorCode,
+    message: String,
 }
 
 /// Returns whether any topic has grown, or would grow.

@@ -8,8 +8,6 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
-use rustix::io::Errno;
-
 use super::{Ending, StartError};
 use crate::clock;
 use crate::monitor::Monitor;
@@ -73,15 +71,16 @@ pub(crate) fn exit_code_to_prevent_restart(error: &anyhow::Error) -> Option<Exit
 /// If the node runs as a systemd service and `error` reports a read-only file system, adds a hint
 /// on how to make the directory writable. The unit's `ProtectSystem` setting may be the cause.
 pub(crate) fn add_read_only_filesystem_hint(error: anyhow::Error) -> anyhow::Error {
-    // Some errors have their cause only in their text, and others only as their source.
-    let texts = [error.to_string(), format!("{error:#}")];
-    let read_only = Errno::ROFS.to_string();
-    match texts.iter().find(|text| text.contains(&read_only)) {
-        Some(text) if runs_as_service() => anyhow::anyhow!(
-            "{text}; if the systemd unit protects that directory, add it to ReadWritePaths with `systemctl edit ottla`"
-        ),
-        _ => error,
+    let mut causes = error
+        .chain()
+        .filter_map(|it| it.downcast_ref::<io::Error>());
+    if !runs_as_service() || !causes.any(|it| it.kind() == io::ErrorKind::ReadOnlyFilesystem) {
+        return error;
     }
+    anyhow::anyhow!(
+        "{}; if the systemd unit protects that directory, add it to ReadWritePaths with `systemctl edit ottla`",
+        ottla_client::message(&error)
+    )
 }
 
 fn notify(state: &str) {

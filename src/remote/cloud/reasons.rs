@@ -160,3 +160,9 @@ pub(super) fn is_refusal(error: &object_store::Error) -> bool {
     };
     is_denied && !has_any(&text, &OUTAGES)
 }
+
+/// Whether the error is a throttling response from S3, Azure or Google.
+pub(crate) fn is_throttling(error: &crate::Error) -> bool {
+    const THROTTLING_SIGNS: [&str; 3] = ["SlowDown", "ServerBusy", "Too Many Requests"];
+    matches!(error, crate::Error::Store(reason) if THROTTLING_SIGNS.iter().any(|it| reason.contains(it)))
+}

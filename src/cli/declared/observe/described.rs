@@ -2,7 +2,7 @@
 //! otherwise inherit.
 
 use anyhow::{Context as _, Result};
-use ottla_client::{Client, if_denied, told};
+use ottla_client::{Client, told};
 use ottla_config::topic_keys::TOPIC_KEYS;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{
@@ -51,8 +51,7 @@ pub(super) async fn read(
                 Kind::Group => (Id::Group(name.clone()), configs::OF_GROUP),
                 _ => (Id::Settings, configs::OF_ALL_BROKERS),
             };
-            let is_denied = !if_denied(result.error_code.name()).is_empty();
-            let need = if is_denied {
+            let need = if result.error_code.is_denial() {
                 " needs the permission DescribeConfigs"
             } else {
                 ""
