@@ -6,9 +6,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use clap::FromArgMatches as _;
-use ottla_client::{Relay, if_denied};
+use ottla_client::{ClientError, Relay, if_denied};
+use ottla_wire::error_code::ErrorCode;
 
 use super::consequences::Consequence;
+use super::registry::Refusal;
 use super::{Cli, Denied, message};
 
 /// Messages beyond this number are dropped.
@@ -23,6 +25,22 @@ pub struct Outcome {
     pub messages: Vec<String>,
     /// The error, if the command failed. A failed command may still have a report.
     pub error: Option<String>,
+    pub facts: Facts,
+}
+
+/// What the console's pages act on, and a command tells people only in sentences.
+#[derive(Debug, Default, serde::Serialize)]
+pub struct Facts {
+    /// The command has failed because the cluster has no authorizer.
+    pub(crate) lacks_authorizer: bool,
+    /// The command has failed because the schema registry is off.
+    pub(crate) lacks_registry: bool,
+    /// The named topics that do not exist for this user.
+    pub(crate) absent_topics: Vec<String>,
+    /// The warnings that records may have been decoded with the wrong schemas.
+    pub(crate) doubts_about_schemas: Vec<String>,
+    /// The messages of the problems about certificates that have already expired.
+    pub(crate) expired_certificates: Vec<String>,
 }
 
 /// The streams and the relay that an embedded command uses instead of those of a process.
@@ -60,6 +78,10 @@ pub async fn run_embedded(
             .await
         {
             Err(error) if error.downcast_ref::<Denied>().is_none() => {
+                let facts = &mut surroundings.outcome.borrow_mut().facts;
+                let code = error.downcast_ref().and_then(ClientError::code);
+                facts.lacks_authorizer = code == Some(ErrorCode::SecurityDisabled);
+                facts.lacks_registry = Refusal::code_of(&error) == Refusal::DISABLED;
                 let message = message(&error);
                 Some(format!("{message}{}", if_denied(&message)))
             }
@@ -131,6 +153,11 @@ pub(super) fn print(report: &impl serde::Serialize) -> Option<serde_json::Result
         serde_json::to_vec(report).map(|json| it.outcome.borrow_mut().report = json)
     };
     SURROUNDINGS.try_with(keep).ok()
+}
+
+/// Records a fact for the console. It does nothing if the command is not embedded.
+pub(super) fn note(record: impl FnOnce(&mut Facts)) {
+    let _ = SURROUNDINGS.try_with(|it| record(&mut it.outcome.borrow_mut().facts));
 }
 
 /// Captures a message instead of writing it to the standard error.

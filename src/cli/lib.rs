@@ -86,7 +86,7 @@ use self::line::Line;
 use self::output::{OutputFormat, PipeClosed};
 
 pub use self::cluster::restore;
-pub use self::embedded::{Outcome, run_embedded, with_outside_registry};
+pub use self::embedded::{Facts, Outcome, run_embedded, with_outside_registry};
 pub use self::quorum::recover as recovery;
 
 /// The exit code for an unhealthy cluster. It is the same as rpk's.

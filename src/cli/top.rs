@@ -260,10 +260,14 @@ async fn absent_topics(
         may_create: false,
     };
     let metadata = client.metadata(requested).await?;
-    let errors = names
-        .iter()
-        .filter_map(|name| metadata.existing(name).err());
-    Ok(errors.map(|error| error.to_string()).collect())
+    let mut reasons = Vec::new();
+    for name in &names {
+        if let Err(error) = metadata.existing(name) {
+            crate::embedded::note(|facts| facts.absent_topics.push(name.clone()));
+            reasons.push(error.to_string());
+        }
+    }
+    Ok(reasons)
 }
 
 /// Says for each of these topics which mirror fills it, if any. A topic is left out unless a leader

@@ -132,6 +132,14 @@ pub struct Certificate {
     pub begins_ms: Option<i64>,
 }
 
+/// Nodes of every release mark an expired certificate only with these words, so they must not change.
+const EXPIRED_AT: &str = " expired at ";
+
+/// Whether a node's problem is about a certificate that has already expired.
+pub fn is_expired_certificate(problem: &Problem) -> bool {
+    problem.known_code() == Some(Code::CertificateExpiring) && problem.message.contains(EXPIRED_AT)
+}
+
 impl Certificate {
     /// The problem, if the certificate has expired or is about to.
     pub fn problem(&self, now_ms: i64) -> Option<Problem> {
@@ -142,10 +150,14 @@ impl Certificate {
             None => RENEW_WITHIN_MS_MIN,
         };
         (left_ms < notice_ms).then(|| {
-            let verb = if left_ms < 0 { "expired" } else { "expires" };
+            let verb = if left_ms < 0 {
+                EXPIRED_AT
+            } else {
+                " expires at "
+            };
             let time = jiff::Timestamp::from_millisecond(self.expires_ms).unwrap_or_default();
             let listener = &self.listener;
-            let message = format!("the certificate of the listener {listener} {verb} at {time:.3}");
+            let message = format!("the certificate of the listener {listener}{verb}{time:.3}");
             Problem::new(Code::CertificateExpiring, message).affecting("listener", [listener])
         })
     }

@@ -1,11 +1,12 @@
 //! `ottla cluster status`: the cluster now, or with `--watch` as it changes.
 
 use anyhow::Result;
+use ottla_telemetry::facts::is_expired_certificate;
 
 use super::view::View;
-use crate::Reporting;
 use crate::output::print;
 use crate::watch::watch;
+use crate::{Reporting, embedded};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -24,5 +25,15 @@ pub(super) async fn run(options: Options) -> Result<()> {
         let look = async || View::query_with_releases(&mut client).await;
         return watch(look, |view| Ok(view.line()), "unreachable", format).await;
     }
-    print(&View::query_with_releases(&mut client).await?, format)
+    let view = View::query_with_releases(&mut client).await?;
+    let expired = view
+        .problems()
+        .iter()
+        .filter(|it| is_expired_certificate(it));
+    embedded::note(|facts| {
+        facts
+            .expired_certificates
+            .extend(expired.map(|it| it.message.clone()))
+    });
+    print(&view, format)
 }

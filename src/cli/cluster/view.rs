@@ -189,6 +189,10 @@ impl View {
         })
     }
 
+    pub(super) fn problems(&self) -> &[Problem] {
+        &self.verdict.listing.problems
+    }
+
     /// Only a controller fences brokers, so without one the metadata go on calling them live.
     fn doubt_silent_brokers(&mut self) {
         let silent = &self.reported.unreachable;

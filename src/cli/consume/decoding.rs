@@ -79,10 +79,12 @@ pub(super) async fn warn_of_foreign_ids(
     let mirrors = top::mirrors_of(client, names).await.unwrap_or_default();
     for (topic, mirror) in &mirrors {
         if mirror.is_some() && mirrors.get(TOPIC).is_some_and(|it| it != mirror) {
-            say(&format!(
+            let warning = format!(
                 "warning: the mirror of {topic} does not copy _schemas, so its records may be \
                  decoded with the wrong schemas; --registry names the source's registry"
-            ));
+            );
+            say(&warning);
+            embedded::note(|facts| facts.doubts_about_schemas.push(warning));
         }
     }
 }

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
+use ottla_cli::Facts;
 use serde_json::{Value, json};
 
 use super::admission::Lane;
@@ -235,7 +236,7 @@ impl ConsoleRoutes {
             && self.console.lacks_topic(topic)
         {
             let error = format!("this {kind} does not exist: the cluster has none yet");
-            let outcome = json!({ "report": null, "messages": [], "error": error });
+            let outcome = json!({ "report": null, "messages": [], "error": error, "facts": Facts::default() });
             return Ok(json_response(StatusCode::OK, &outcome));
         }
         let ran = self
@@ -247,14 +248,16 @@ impl ConsoleRoutes {
                 report,
                 messages,
                 error,
+                facts,
             },
             permit,
         ) = ran.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, why))?;
         let report = String::from_utf8_lossy(if report.is_empty() { b"null" } else { &report });
         let text = format!(
-            "{{\"report\":{report},\"messages\":{},\"error\":{}}}",
+            "{{\"report\":{report},\"messages\":{},\"error\":{},\"facts\":{}}}",
             json!(messages),
-            json!(error)
+            json!(error),
+            json!(facts)
         );
         Ok(response(
             StatusCode::OK,

@@ -3,7 +3,7 @@
 import { SignedOut, post, storedAs } from "./node.js";
 import { authorization, endLogin, hasLogin } from "./provider.js";
 
-/** @import { Consequence, Report } from "./reports" */
+/** @import { Consequence, Facts, Report } from "./reports" */
 
 const SESSION = storedAs("ottla-session");
 /** The longest pause after slow looks, in milliseconds. */
@@ -61,6 +61,18 @@ function spell(flags) {
   return given.map(({ name, value }) => (value === true ? `--${name}` : `--${name}=${value}`));
 }
 
+/** A command has failed. */
+export class CommandError extends Error {
+  /**
+   * @param {string} message
+   * @param {Facts} facts
+   */
+  constructor(message, facts) {
+    super(message);
+    this.facts = facts;
+  }
+}
+
 /**
  * Runs a command of the command line in the node, and returns its JSON. `remarks` are the lines of its standard error, which
  * say what the JSON lacks.
@@ -69,15 +81,15 @@ function spell(flags) {
  * @param {string[]} [names]
  * @param {Flags} [flags]
  * @param {string} [input]
- * @returns {Promise<Report<C> & { remarks: string[], consequences?: Consequence[] }>}
+ * @returns {Promise<Report<C> & { remarks: string[], facts: Facts, consequences?: Consequence[] }>}
  */
 export async function run(command, names = [], flags = {}, input = "") {
-  const { report, error, messages } = await call("run", { command, names, flags: spell(flags), input });
-  if (error === null) return { ...report, remarks: messages };
+  const { report, error, messages, facts } = await call("run", { command, names, flags: spell(flags), input });
+  if (error === null) return { ...report, remarks: messages, facts };
   // Where a command has failed for a row, that row says why.
   const rows = Object.values(report ?? {}).flat();
   const reasons = new Set([...rows.map((row) => row?.message ?? row?.error), ...messages].filter(Boolean));
-  throw new Error([error, ...reasons].join(": "));
+  throw new CommandError([error, ...reasons].join(": "), facts);
 }
 
 const CONTROL = /\p{Cc}/u;

@@ -123,3 +123,12 @@ export interface Reports {
 }
 
 export type Report<C> = C extends keyof Reports ? Reports[C] : unknown;
+
+/** What a page acts on, and a command tells people only in sentences. `Facts` in the command line's `embedded.rs` describes the fields. */
+export interface Facts {
+  lacks_authorizer: boolean;
+  lacks_registry: boolean;
+  absent_topics: string[];
+  doubts_about_schemas: string[];
+  expired_certificates: string[];
+}

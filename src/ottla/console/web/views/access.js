@@ -1,10 +1,10 @@
 // Users, ACLs and quotas.
 
-import { run, user } from "../api.js";
+import { CommandError, run, user } from "../api.js";
 import { destroyer, dialog, remover } from "../dialog.js";
 import { badge, button, fill, h, panel, row, sentence, stack, tabs } from "../dom.js";
 import { choice, field } from "../form.js";
-import { bytes, count, reason } from "../format.js";
+import { bytes, count } from "../format.js";
 import { table } from "../table.js";
 
 /** @import { Command } from "../dialog.js" */
@@ -92,7 +92,7 @@ function acls(place) {
   actions.hidden = true;
   return panel(place, { title: "ACLs", command: "ottla acl list", pause: 5000, actions: [actions] }, async () => {
     const listed = await run("acl list").catch((error) => {
-      if (!reason(error).includes("SECURITY_DISABLED")) throw error;
+      if (!(error instanceof CommandError && error.facts.lacks_authorizer)) throw error;
     });
     for (const node of [actions, list.node]) node.hidden = !listed;
     unused.hidden = Boolean(listed);

@@ -133,7 +133,7 @@ export function messages({ signal, query }, topic) {
       const isEmpty = isWholeTopic && last.searched === 0 && conclusion(found) === NO_MORE;
       fill(status, isEmpty ? "This topic has no messages." : `${count(shown.length)} found in ${count(last.searched)} searched. ${conclusion(found)}`);
       fill(more, found.timed_out ? "Continue search" : last.flags.offset ? "Newer messages" : "Older messages");
-      const warnings = found.remarks.filter((line) => line.startsWith("warning: the mirror "));
+      const warnings = found.facts.doubts_about_schemas;
       fill(trouble, sentence(clip([unsearched(found), ...warnings].join(" ").trim(), 2000)));
       more.hidden = !found.has_more;
       if (hadFocus) more.focus();

@@ -9,7 +9,7 @@ import { historyPanel } from "./history.js";
 import { PROBLEMS } from "./problems.js";
 
 /** @import { Place } from "../dom.js" */
-/** @import { DamagedReplica, Group, Log, Offsets, Problem, Reports } from "../reports" */
+/** @import { Facts, DamagedReplica, Group, Log, Offsets, Problem, Reports } from "../reports" */
 
 /** The view that shows each kind of affected resource. */
 const VIEWS = new Map([["mirror", "mirrors"], ["group", "groups"], ["topic", "topics"], ["broker", "brokers"]]);
@@ -53,13 +53,13 @@ const described = (problems) => alike(problems, ({ message, cure }) => message +
 /**
  * An expired certificate locks clients out, even while the console's own connections still work.
  * @param {Problem} problem
+ * @param {Facts} facts
  */
-const isTrouble = ({ severity, code, message }) =>
-  severity === "error" || (code === "certificate-expiring" && message.includes(" expired at "));
+const isTrouble = ({ severity, message }, facts) => severity === "error" || facts.expired_certificates.includes(message);
 
-/** @param {Reports["cluster status"]} status */
+/** @param {Reports["cluster status"] & { facts: Facts }} status */
 function troubles(status) {
-  const errors = status.problems.filter(isTrouble);
+  const errors = status.problems.filter((one) => isTrouble(one, status.facts));
   /** @type {Set<Problem | undefined>} */
   const linked = new Set();
   /** A line with a link stands for that error. */
@@ -77,11 +77,11 @@ function troubles(status) {
 
 /**
  * The problems that leave the cluster healthy, and what could not be checked.
- * @param {Reports["cluster status"]} status
+ * @param {Reports["cluster status"] & { facts: Facts }} status
  */
-function cautions({ problems, not_checked: skipped }) {
+function cautions({ problems, not_checked: skipped, facts }) {
   const unknown = alike(skipped, ({ reason }) => reason).map((same) => h("li", {}, `Not checked${onNodes(same)}: `, sentence(same[0].reason)));
-  return [...described(problems.filter((one) => one.severity === "warning" && !isTrouble(one))), ...unknown];
+  return [...described(problems.filter((one) => one.severity === "warning" && !isTrouble(one, facts))), ...unknown];
 }
 
 /** @param {Offsets[]} ranges */

@@ -1,6 +1,6 @@
 // The dialog that writes one message: a new one, or a copy of one that was found.
 
-import { run } from "../api.js";
+import { CommandError, run } from "../api.js";
 import { bytesOf } from "../decode.js";
 import { asText } from "../detect.js";
 import { dialog } from "../dialog.js";
@@ -8,7 +8,7 @@ import { fill, h } from "../dom.js";
 import { choice, field, valuesOf } from "../form.js";
 import { fromHex, reason, toBase64, toHex, visible } from "../format.js";
 
-/** @import { Flags } from "../api.js" */
+/** @import { CommandError, Flags } from "../api.js" */
 /** @import { Values } from "../form.js" */
 /** @import { Message } from "../reports" */
 
@@ -118,7 +118,7 @@ async function typedSides(topic) {
     const has = (/** @type {string} */ side) => subjects.some(({ subject }) => subject === `${topic}-${side}`);
     return { key: has("key"), value: has("value"), failure: "" };
   } catch (error) {
-    const hasNoRegistry = reason(error).includes("`ottla schema enable`");
+    const hasNoRegistry = error instanceof CommandError && error.facts.lacks_registry;
     return { key: false, value: false, failure: hasNoRegistry ? "" : `Could not check whether this topic has a schema: ${reason(error)}` };
   }
 }

@@ -149,9 +149,8 @@ export function topic(place, name) {
   const actions = row(writes, deleteAction(name));
   const content = stack(tabs(["topics", name], ["Messages", "History", "Partitions", "Settings", "Consumers", "Producers"], part), PARTS.get(part)?.(place, name));
   async function look() {
-    const { topics = [], warnings } = await run("top", ["topics", name]);
-    // The warning that names the topic says why the cluster has no such topic for this user.
-    const isAbsent = topics.length === 0 && warnings.some((warning) => /^topic /.test(warning));
+    const { topics = [], warnings, facts } = await run("top", ["topics", name]);
+    const isAbsent = facts.absent_topics.includes(name);
     for (const node of [actions, figures.node, content]) node.hidden = isAbsent;
     /** @type {Partial<Log>} */
     const log = topics[0] ?? {};
