@@ -22,18 +22,3 @@ pub mod txn;
 
 pub use ottla::testing::port;
 pub use ottla_sim_disk::{self as disk, rng};
-
-/// The former path of [`crate::log`].
-pub mod w1 {
-    pub use crate::log::*;
-}
-
-/// The former path of [`crate::transactions`].
-pub mod w3 {
-    pub use crate::transactions::*;
-}
-
-/// The former path of [`crate::copy`].
-pub mod w4 {
-    pub use crate::copy::*;
-}

@@ -325,69 +325,59 @@ impl fmt::Display for LevelTooLow {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record;
 
     /// Stored metadata and the nodes of other releases rely on these numbers. Only ever append to
-    /// these lists.
+    /// this list.
     #[test]
     fn released_levels_never_change() {
         let released = [
-            (Feature::GroupConfigs, record::GROUP_CONFIGS_SINCE, 2),
-            (Feature::LargeEntries, record::LARGE_ENTRIES_SINCE, 2),
-            (Feature::Reassignments, record::REASSIGNMENTS_SINCE, 3),
-            (Feature::Security, record::SECURITY_SINCE, 4),
-            (Feature::Transactions, record::TRANSACTIONS_SINCE, 5),
-            (Feature::ClientMetrics, record::CLIENT_METRICS_SINCE, 6),
-            (Feature::Repair, record::REPAIR_SINCE, 7),
-            (Feature::KeptTopics, record::KEPT_TOPICS_SINCE, 8),
-            (Feature::Nodes, record::NODES_SINCE, 9),
-            (Feature::DirectoryStates, record::DIRECTORY_STATES_SINCE, 9),
-            (Feature::Mirrors, record::MIRRORS_SINCE, 10),
-            (Feature::Remote, record::REMOTE_SINCE, 11),
-            (Feature::ShareGroups, record::SHARE_GROUPS_SINCE, 12),
-            (Feature::Findings, record::FINDINGS_SINCE, 13),
-            (Feature::Checkups, record::CHECKUPS_SINCE, 14),
-            (Feature::Stamps, record::STAMPS_SINCE, 15),
-            (Feature::Failover, record::FAILOVER_SINCE, 16),
-            (Feature::ShareRetries, record::SHARE_RETRIES_SINCE, 17),
-            (Feature::Schemas, record::SCHEMAS_SINCE, 18),
-            (Feature::Handovers, record::HANDOVERS_SINCE, 19),
+            (Feature::GroupConfigs, 2),
+            (Feature::LargeEntries, 2),
+            (Feature::Reassignments, 3),
+            (Feature::Security, 4),
+            (Feature::Transactions, 5),
+            (Feature::ClientMetrics, 6),
+            (Feature::Repair, 7),
+            (Feature::KeptTopics, 8),
+            (Feature::Nodes, 9),
+            (Feature::DirectoryStates, 9),
+            (Feature::Mirrors, 10),
+            (Feature::Remote, 11),
+            (Feature::ShareGroups, 12),
+            (Feature::Findings, 13),
+            (Feature::Checkups, 14),
+            (Feature::Stamps, 15),
+            (Feature::Failover, 16),
+            (Feature::ShareRetries, 17),
+            (Feature::Schemas, 18),
+            (Feature::Handovers, 19),
+            (Feature::Standby, 20),
+            (Feature::CheapRolls, 21),
+            (Feature::HttpProduce, 22),
+            (Feature::WriteAheadLog, 23),
+            (Feature::MoveThrottles, 24),
+            (Feature::ShareTurns, 24),
+            (Feature::History, 24),
+            (Feature::DurableCoordinators, 25),
+            (Feature::FinishingTransactions, 26),
+            (Feature::SpreadVotes, 27),
+            (Feature::Healing, 27),
+            (Feature::Groups, 28),
+            (Feature::OutsiderElections, 29),
+            (Feature::LostDirectories, 29),
+            (Feature::PromptHeartbeats, 29),
+            (Feature::Subgroups, 29),
         ];
-        let (with_constants, later) = Feature::ALL.split_at(released.len());
-        assert_eq!(with_constants, released.map(|(feature, ..)| feature));
-        let later: Vec<_> = later.iter().map(|it| (*it, it.level())).collect();
-        assert_eq!(
-            later,
-            [
-                (Feature::Standby, 20),
-                (Feature::CheapRolls, 21),
-                (Feature::HttpProduce, 22),
-                (Feature::WriteAheadLog, 23),
-                (Feature::MoveThrottles, 24),
-                (Feature::ShareTurns, 24),
-                (Feature::History, 24),
-                (Feature::DurableCoordinators, 25),
-                (Feature::FinishingTransactions, 26),
-                (Feature::SpreadVotes, 27),
-                (Feature::Healing, 27),
-                (Feature::Groups, 28),
-                (Feature::OutsiderElections, 29),
-                (Feature::LostDirectories, 29),
-                (Feature::PromptHeartbeats, 29),
-                (Feature::Subgroups, 29),
-            ]
-        );
-        for (feature, constant, level) in released {
-            assert_eq!(feature.level(), level, "{feature:?}");
-            assert_eq!(constant, level, "{feature:?}");
-        }
+        let levels: Vec<_> = Feature::ALL.iter().map(|it| (*it, it.level())).collect();
+        assert_eq!(levels, released);
     }
 
     #[test]
     fn feature_levels_are_consecutive_up_to_the_maximum() {
         let mut levels: Vec<u16> = Feature::ALL.iter().map(|it| it.level()).collect();
         levels.dedup();
-        let expected: Vec<u16> = (record::FEATURE_MIN + 1..=record::FEATURE_MAX).collect();
+        let expected: Vec<u16> =
+            (crate::record::FEATURE_MIN + 1..=crate::record::FEATURE_MAX).collect();
         assert_eq!(levels, expected);
     }
 

@@ -36,7 +36,6 @@ use crate::feature::Feature;
 use crate::record::{FEATURE, Record};
 use crate::{BrokerEpoch, BrokerId, ImageVersion, TopicId};
 
-pub use crate::epochs::ERA_LENGTH as EPOCH_MARGIN;
 pub use acls::AclsImage;
 pub use apply::{ApplyOutcome, RecordError, Rejection};
 pub use assignments::{ASSIGNMENTS, Assignments};

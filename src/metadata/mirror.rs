@@ -20,7 +20,6 @@ use crate::epochs::is_below_source_epoch_plus_margin;
 use crate::quota::{QuotaEntity, QuotaKey, QuotaValue};
 use crate::{Overrides, TopicImage};
 
-pub use crate::epochs::MIRROR_LEAD as EPOCH_MARGIN;
 pub use history::{MirrorHistory, MissedRecords, PromotedTopic};
 pub use standby::{
     BrokerStart, INVENTORY_SCOPE, OpenTransactions, PasswordPair, ReadOnly, Site, SourcePosition,
@@ -369,7 +368,7 @@ pub struct SourceTopic {
 
 impl SourceTopic {
     /// Whether the leader epochs of `local` must be raised to stay well above the source's. That is
-    /// the case if any local partition is less than `EPOCH_MARGIN / 2` epochs ahead of the source.
+    /// the case if any local partition is less than `MIRROR_LEAD / 2` epochs ahead of the source.
     pub fn is_near_epochs_of(&self, local: &TopicImage) -> bool {
         local.partitions().any(|(_, it)| {
             is_below_source_epoch_plus_margin(it.leader_epoch.get(), self.leader_epoch)

@@ -39,29 +39,6 @@ pub const FEATURE_MIN: u16 = 1;
 /// entries and snapshots.
 pub const FEATURE_MAX: u16 = Feature::ALL[Feature::ALL.len() - 1].level();
 
-// The `*_SINCE` constants are kept only because they are public API. Do not add such a constant for
-// a new feature: use `Feature::level`.
-pub const GROUP_CONFIGS_SINCE: u16 = Feature::GroupConfigs.level();
-pub const LARGE_ENTRIES_SINCE: u16 = Feature::LargeEntries.level();
-pub const REASSIGNMENTS_SINCE: u16 = Feature::Reassignments.level();
-pub const SECURITY_SINCE: u16 = Feature::Security.level();
-pub const TRANSACTIONS_SINCE: u16 = Feature::Transactions.level();
-pub const CLIENT_METRICS_SINCE: u16 = Feature::ClientMetrics.level();
-pub const REPAIR_SINCE: u16 = Feature::Repair.level();
-pub const KEPT_TOPICS_SINCE: u16 = Feature::KeptTopics.level();
-pub const NODES_SINCE: u16 = Feature::Nodes.level();
-pub const DIRECTORY_STATES_SINCE: u16 = Feature::DirectoryStates.level();
-pub const MIRRORS_SINCE: u16 = Feature::Mirrors.level();
-pub const REMOTE_SINCE: u16 = Feature::Remote.level();
-pub const SHARE_GROUPS_SINCE: u16 = Feature::ShareGroups.level();
-pub const FINDINGS_SINCE: u16 = Feature::Findings.level();
-pub const CHECKUPS_SINCE: u16 = Feature::Checkups.level();
-pub const STAMPS_SINCE: u16 = Feature::Stamps.level();
-pub const FAILOVER_SINCE: u16 = Feature::Failover.level();
-pub const SHARE_RETRIES_SINCE: u16 = Feature::ShareRetries.level();
-pub const SCHEMAS_SINCE: u16 = Feature::Schemas.level();
-pub const HANDOVERS_SINCE: u16 = Feature::Handovers.level();
-
 /// One change to the metadata. Ids and epochs are stored as plain values, which the image converts
 /// when it applies the record.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]

@@ -249,11 +249,8 @@ fn only_one_module_computes_leader_epochs() {
         if is_test_file(&path) || EXEMPT.contains(&path.as_str()) {
             continue;
         }
-        let code = unwrapped(&text)
-            .replace(".get()", "")
-            .replace("pub use crate::epochs::ERA_LENGTH as EPOCH_MARGIN", "")
-            .replace("pub use crate::epochs::MIRROR_LEAD as EPOCH_MARGIN", "");
-        let mut banned = vec!["EPOCH_MARGIN".to_owned(), "ERA_LENGTH".to_owned()];
+        let code = unwrapped(&text).replace(".get()", "");
+        let mut banned = vec!["ERA_LENGTH".to_owned()];
         // Only these parts write metadata records.
         if ["src/controller", "src/metadata", "src/ottla/offline"]
             .iter()

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use ottla_config::{GroupConfig, NodeConfig, Sources, StaticConfig};
+use ottla_metadata::feature::Feature;
 use ottla_storage::ids::DirectoryId;
 use uuid::Uuid;
 
@@ -12,7 +13,7 @@ use crate::command::*;
 use crate::survey::{Disks, Survey};
 pub(crate) use crate::testing::{SESSION_TIMEOUT, registration};
 use ottla_metadata::image::FeatureRange;
-use ottla_metadata::record::{Entry, FEATURE, FEATURE_MAX, HANDOVERS_SINCE, REPAIR_SINCE};
+use ottla_metadata::record::{Entry, FEATURE, FEATURE_MAX};
 use ottla_metadata::{BrokerEpoch, BrokerId, Incarnation, PartitionIndex, TopicId};
 
 mod assignments;
@@ -202,7 +203,7 @@ impl TestCluster {
     /// Sets the feature level to just below the one from which brokers can report their logs for an
     /// unclean recovery.
     fn at_feature_level_without_repair(self) -> Self {
-        self.at_feature_level(REPAIR_SINCE - 1)
+        self.at_feature_level(Feature::Repair.level() - 1)
     }
 
     fn at_feature_level(mut self, level: u16) -> Self {

@@ -5,10 +5,11 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::delta::MetadataDelta;
+use crate::feature::Feature;
+use crate::record::FEATURE_MAX;
 use crate::record::{
     BrokerChange, BrokerRegistration, Entry, PartitionChange, PartitionState, Resource,
 };
-use crate::record::{FEATURE_MAX, REPAIR_SINCE};
 use crate::{PartitionIndex, snapshot};
 
 /// Generates records from a small set of ids and names, so that both valid and invalid records are
@@ -506,7 +507,7 @@ fn the_epoch_of_an_unclean_election_survives_a_snapshot_but_not_a_downgrade() {
         |record: &Record| matches!(record, Record::Topic { .. } | Record::Partition { .. });
     let mut records = crate::testing::every_record();
     records.retain(is_creation);
-    records.push(level(REPAIR_SINCE));
+    records.push(level(Feature::Repair.level()));
     let mut plain = MetadataImage::default();
     plain.apply_records(&records).unwrap();
     let is_refused =
@@ -523,7 +524,8 @@ fn the_epoch_of_an_unclean_election_survives_a_snapshot_but_not_a_downgrade() {
     assert_eq!(epoch.unwrap().get(), 3);
 
     for each in [&mut image, &mut plain] {
-        each.apply_records(&[level(REPAIR_SINCE - 1)]).unwrap();
+        each.apply_records(&[level(Feature::Repair.level() - 1)])
+            .unwrap();
     }
     assert_eq!(snapshot::encode(&image), snapshot::encode(&plain));
 }

@@ -39,7 +39,7 @@ fn users_acls_and_quotas_need_format_version_4() {
     assert_eq!(Entry::decode(GOLDEN_V5).unwrap(), newest);
     assert_eq!(newest.encode(5).unwrap(), GOLDEN_V5);
     for record in security_records() {
-        for level in 0..SECURITY_SINCE {
+        for level in 0..Feature::Security.level() {
             assert_eq!(
                 entry(vec![record.clone()]).encode(level),
                 Err(SECURITY_UNSUPPORTED_ERROR)
@@ -63,7 +63,7 @@ fn client_metrics_subscriptions_need_format_version_6() {
     newest.records.push(subscription.clone());
     assert_eq!(Entry::decode(GOLDEN_V6).unwrap(), newest);
     assert_eq!(newest.encode(6).unwrap(), GOLDEN_V6);
-    for level in 0..CLIENT_METRICS_SINCE {
+    for level in 0..Feature::ClientMetrics.level() {
         let encoded = entry(vec![subscription.clone()]).encode(level);
         assert_eq!(encoded, Err(CLIENT_METRICS_UNSUPPORTED_ERROR));
     }
@@ -80,7 +80,7 @@ fn unclean_election_records_need_format_version_7() {
     newest.records.push(election.clone());
     assert_eq!(Entry::decode(GOLDEN_V7).unwrap(), newest);
     assert_eq!(newest.encode(7).unwrap(), GOLDEN_V7);
-    for level in 0..REPAIR_SINCE {
+    for level in 0..Feature::Repair.level() {
         let entry = Entry {
             decided_on: 3,
             records: vec![election.clone()],
@@ -134,7 +134,7 @@ fn restorable_topic_deletions_need_format_version_8() {
             decided_on: 3,
             records: vec![record],
         };
-        for level in 0..KEPT_TOPICS_SINCE {
+        for level in 0..Feature::KeptTopics.level() {
             assert_eq!(
                 entry.clone().encode(level),
                 Err(RESTORABLE_DELETIONS_UNSUPPORTED_ERROR)

@@ -347,7 +347,7 @@ fn a_leader_adopts_a_followers_log_start_only_if_the_records_below_have_expired(
         let world = TestBroker::with_follower(&[LOCAL_BROKER, FOLLOWER], &[limit]);
         world
             .replicas
-            .set_feature_level(ottla_metadata::record::CHECKUPS_SINCE);
+            .set_feature_level(ottla_metadata::feature::Feature::Checkups.level());
         world.append_batch(&batch(2, 10));
         world.catch_up_follower();
         world.append_batch(&batch(2, 10));

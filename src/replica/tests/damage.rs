@@ -1,8 +1,8 @@
 //! Tests how a replica handles two situations: its own log is damaged, or its leader lacks
 //! committed records.
 
+use ottla_metadata::feature::Feature;
 use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST};
-use ottla_metadata::record::REPAIR_SINCE;
 use ottla_storage::fs::Fs;
 
 use super::*;
@@ -19,7 +19,7 @@ impl TestBroker {
             world.produce(Acks::All, LONG_TIMEOUT);
         }
         world.run_io();
-        world.replicas.set_feature_level(REPAIR_SINCE);
+        world.replicas.set_feature_level(Feature::Repair.level());
         world
     }
 

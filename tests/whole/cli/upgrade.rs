@@ -1,6 +1,7 @@
 //! `ottla cluster upgrade` of a cluster whose authorizer has had no effect so far.
 
-use ottla::metadata::record::{FEATURE, SECURITY_SINCE};
+use ottla::metadata::feature::Feature;
+use ottla::metadata::record::FEATURE;
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla::wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
@@ -18,7 +19,7 @@ fn older_cluster(settings: &[&str]) -> Lab {
     let request = UpdateFeaturesRequest {
         feature_updates: vec![FeatureUpdateKey {
             feature: FEATURE.into(),
-            max_version_level: SECURITY_SINCE.cast_signed() - 1,
+            max_version_level: Feature::Security.level().cast_signed() - 1,
             upgrade_type: SAFE_DOWNGRADE,
             ..FeatureUpdateKey::default()
         }],
@@ -90,7 +91,7 @@ fn an_upgrade_that_would_stop_replication_takes_force() {
         "{said}"
     );
     let found = dry_run(&lab);
-    assert_eq!(found["from"], SECURITY_SINCE - 1);
+    assert_eq!(found["from"], Feature::Security.level() - 1);
     assert_eq!(found["enforcement"]["stops_replication"], true);
     assert!(
         lab.run("cluster upgrade --force", "")

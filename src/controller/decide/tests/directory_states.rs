@@ -2,7 +2,6 @@
 
 use ottla_metadata::TRANSACTION_TOPIC;
 use ottla_metadata::image::{DirectoryStates, Vacancy};
-use ottla_metadata::record::DIRECTORY_STATES_SINCE;
 
 use super::*;
 
@@ -230,7 +229,7 @@ fn directory_states_survive_a_snapshot_and_need_their_feature_level() {
     let lower = Command::UpdateFeatures(UpdateFeatures {
         updates: vec![FeatureUpdate {
             feature: FEATURE.to_owned(),
-            level: (DIRECTORY_STATES_SINCE - 1).try_into().unwrap(),
+            level: (Feature::DirectoryStates.level() - 1).try_into().unwrap(),
             change: FeatureChange::SafeDowngrade,
         }],
         validate_only: false,

@@ -1,10 +1,7 @@
 //! Tests the initial feature level, upgrades and downgrades.
 
 use ottla_config::group_keys::GroupConfigError;
-use ottla_metadata::record::{
-    CLIENT_METRICS_SINCE, FEATURE, FEATURE_MAX, GROUP_CONFIGS_SINCE, SHARE_GROUPS_SINCE,
-    SHARE_RETRIES_SINCE,
-};
+use ottla_metadata::record::{FEATURE, FEATURE_MAX};
 use ottla_metadata::snapshot;
 
 use super::*;
@@ -129,7 +126,7 @@ fn an_upgrade_is_refused_until_every_broker_supports_the_level() {
 fn only_an_unsafe_downgrade_deletes_group_configs() {
     let mut world = TestCluster::with_brokers(settings(), 1);
     set_a_group_config(&mut world).unwrap();
-    let lower = GROUP_CONFIGS_SINCE - 1;
+    let lower = Feature::GroupConfigs.level() - 1;
     for (change, reason) in [
         (FeatureChange::Upgrade, "Can't downgrade"),
         (FeatureChange::SafeDowngrade, "1 consumer groups"),
@@ -197,7 +194,7 @@ fn metrics_subscriptions_need_their_feature_level_and_block_a_safe_downgrade() {
     subscribe(&mut world).unwrap();
     let loaded = snapshot::decode(&snapshot::encode(&world.image).unwrap()).unwrap();
     assert_eq!(loaded.configs().subscriptions().count(), 1);
-    let lower = CLIENT_METRICS_SINCE - 1;
+    let lower = Feature::ClientMetrics.level() - 1;
     let refused =
         update_feature_level(&mut world, lower, FeatureChange::SafeDowngrade).unwrap_err();
     assert!(refused.contains("1 subscriptions"), "{refused}");
@@ -226,13 +223,13 @@ fn share_group_configs_need_their_feature_level_and_block_a_safe_downgrade() {
     set_a_group_config(&mut world).unwrap();
     assert_eq!(configure(&mut world, "share.delivery.count.limit"), 2);
     assert_eq!(configure(&mut world, "share.retry.delay.ms"), 3);
-    let lower = SHARE_RETRIES_SINCE - 1;
+    let lower = Feature::ShareRetries.level() - 1;
     let refused =
         update_feature_level(&mut world, lower, FeatureChange::SafeDowngrade).unwrap_err();
     assert!(refused.contains("retry delays"), "{refused}");
     update_feature_level(&mut world, lower, FeatureChange::UnsafeDowngrade).unwrap();
     assert_eq!(configure(&mut world, "share.retry.delay.ms"), 2);
-    let lower = SHARE_GROUPS_SINCE - 1;
+    let lower = Feature::ShareGroups.level() - 1;
     let refused =
         update_feature_level(&mut world, lower, FeatureChange::SafeDowngrade).unwrap_err();
     assert!(refused.contains("Share groups"), "{refused}");

@@ -168,7 +168,7 @@ fn a_pending_handover_survives_a_snapshot_and_blocks_a_downgrade() {
     let loaded = snapshot::decode(&snapshot::encode(&world.image).unwrap()).unwrap();
     assert_eq!(loaded.topics(), world.image.topics());
     let lower = |world: &mut TestCluster| {
-        let level = HANDOVERS_SINCE - 1;
+        let level = Feature::Handovers.level() - 1;
         features::update_feature_level(world, level, FeatureChange::SafeDowngrade)
     };
     let refusal = lower(&mut world).unwrap_err();

@@ -456,7 +456,7 @@ fn a_second_change_of_a_partition_in_one_request_is_rejected() {
 /// current leader.
 #[test]
 fn an_isr_change_that_completes_a_reassignment_can_replace_the_leader() {
-    let mut world = four_broker_world().at_feature_level(HANDOVERS_SINCE - 1);
+    let mut world = four_broker_world().at_feature_level(Feature::Handovers.level() - 1);
     let partition = world.partition("t", 0);
     // Start a reassignment that replaces broker 1 with broker 4.
     let change = PartitionChange {

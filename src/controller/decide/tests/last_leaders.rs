@@ -146,7 +146,7 @@ const MOMENT: Duration = Duration::from_millis(1);
 #[test]
 fn the_last_leader_is_elected_again_when_its_disk_recovers() {
     for request in REQUESTS {
-        for level in [REPAIR_SINCE - 1, FEATURE_MAX] {
+        for level in [Feature::Repair.level() - 1, FEATURE_MAX] {
             let mut timed =
                 Timed::with_sole_leader(level, &[("unclean.leader.election.enable", "true")]);
             // Another broker's heartbeat waits in the same queue.

@@ -82,7 +82,7 @@ impl TestCluster {
 /// the complete logs were cut when the disks returned.
 #[test]
 fn a_partition_waits_until_one_member_has_its_disk() {
-    for level in [REPAIR_SINCE, FEATURE_MAX] {
+    for level in [Feature::Repair.level(), FEATURE_MAX] {
         let mut world = TestCluster::after_start_without_disks(level, &[1, 2, 3], &[]);
         let answers = [1, 2, 3].map(|id| world.report_disk(id, 1));
         assert_eq!(answers, [Ok(()), AWAITED, AWAITED]);
@@ -255,7 +255,7 @@ fn a_partition_waits_for_a_disk_that_may_hold_a_replica_without_a_directory() {
 fn an_only_replica_in_an_unknown_directory_is_asked_if_elections_may_be_unclean() {
     let unclean = [("unclean.leader.election.enable", "true")];
     for (configs, is_asked) in [(&unclean[..], true), (&[], false)] {
-        let mut world = TestCluster::on_second_disks(REPAIR_SINCE, &[1], configs);
+        let mut world = TestCluster::on_second_disks(Feature::Repair.level(), &[1], configs);
         assert_eq!(world.report_directory(1, DIRECTORY_LOST, "t"), Ok(()));
         let mut inquiry = Inquiry::default();
         inquiry.follow(&world.settings, &Arc::new(world.image.clone()));

@@ -739,12 +739,12 @@ fn an_unfinished_copy_is_elected_automatically_only_after_all_members_have_repor
 #[test]
 fn without_log_reports_only_an_operator_elects_an_unfinished_copy() {
     let leader = |world: &TestCluster| world.partition("t", 0).leader.map(BrokerId::get);
-    let mut world = world_with_unfinished_copy(REPAIR_SINCE - 1);
+    let mut world = world_with_unfinished_copy(Feature::Repair.level() - 1);
     assert_eq!(leader(&world), None);
     world.change_broker(3, BrokerState::Unfenced);
     assert_eq!(leader(&world), Some(3));
 
-    let mut world = world_with_unfinished_copy(REPAIR_SINCE - 1);
+    let mut world = world_with_unfinished_copy(Feature::Repair.level() - 1);
     world.run(Command::ElectLeaders(ElectLeaders {
         kind: ElectionKind::Unclean,
         partitions: None,

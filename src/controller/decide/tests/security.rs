@@ -2,7 +2,6 @@
 
 use ottla_metadata::acl::{AclFilter, PatternFilter};
 use ottla_metadata::credential::{Credential, ScramHash};
-use ottla_metadata::record::SECURITY_SINCE;
 use ottla_metadata::snapshot;
 use ottla_metadata::testing::security_records;
 
@@ -143,7 +142,7 @@ fn users_acls_and_quotas_survive_a_snapshot_and_block_a_safe_downgrade() {
         security_records()
     );
 
-    let lower = SECURITY_SINCE - 1;
+    let lower = Feature::Security.level() - 1;
     let refusal =
         update_feature_level(&mut world, lower, FeatureChange::SafeDowngrade).unwrap_err();
     assert!(
