@@ -88,17 +88,7 @@ pub enum Change {
 
 /// Returns the next membership change, or `None` if no change is both needed and safe now.
 /// `metrics` must come from the leader. `seen` lists the reachable nodes of the cluster.
-pub fn next_change(metrics: &Metrics, seen: &[Seen], leaving: &Leaving) -> Option<Change> {
-    next_change_in_racks(
-        metrics,
-        seen,
-        leaving,
-        &BTreeMap::new(),
-        &Spreading::default(),
-    )
-}
-
-fn next_change_in_racks(
+pub fn next_change(
     metrics: &Metrics,
     seen: &[Seen],
     leaving: &Leaving,
@@ -379,7 +369,13 @@ mod tests {
 
     /// Returns the next change when no node is leaving.
     fn next_change_with_none_leaving(metrics: &Metrics, seen: &[Seen]) -> Option<Change> {
-        next_change(metrics, seen, &Leaving::default())
+        next_change(
+            metrics,
+            seen,
+            &Leaving::default(),
+            &BTreeMap::new(),
+            &Spreading::default(),
+        )
     }
 
     pub(super) fn mark_unresponsive(metrics: &mut Metrics, node: u64) {
@@ -612,8 +608,15 @@ mod tests {
 
     #[test]
     fn the_demotion_of_leaving_voters_prefers_an_odd_voter_count() {
-        let after =
-            |metrics: &Metrics, votes| next_change(metrics, &[], &leaving_nodes(votes, &[]));
+        let after = |metrics: &Metrics, votes| {
+            next_change(
+                metrics,
+                &[],
+                &leaving_nodes(votes, &[]),
+                &BTreeMap::new(),
+                &Spreading::default(),
+            )
+        };
         assert_eq!(
             after(&leader_metrics(5), &[4, 5]),
             Some(demotion_of_all_except(&[1, 2, 3]))
@@ -659,15 +662,39 @@ mod tests {
             None,
             "a fourth voter helps nobody"
         );
-        let taken = next_change(&metrics, &seen, &leaving_nodes(&[3], &[]));
+        let taken = next_change(
+            &metrics,
+            &seen,
+            &leaving_nodes(&[3], &[]),
+            &BTreeMap::new(),
+            &Spreading::default(),
+        );
         assert_eq!(taken, Some(demotion_of_all_except(&[1, 2, 4])));
         // The observer is leaving too, so it cannot replace the voter.
-        let taken = next_change(&metrics, &seen, &leaving_nodes(&[3, 4], &[]));
+        let taken = next_change(
+            &metrics,
+            &seen,
+            &leaving_nodes(&[3, 4], &[]),
+            &BTreeMap::new(),
+            &Spreading::default(),
+        );
         assert_eq!(taken, Some(demotion_of_all_except(&[1, 2])));
-        let gone = next_change(&metrics, &seen, &leaving_nodes(&[], &[4]));
+        let gone = next_change(
+            &metrics,
+            &seen,
+            &leaving_nodes(&[], &[4]),
+            &BTreeMap::new(),
+            &Spreading::default(),
+        );
         assert_eq!(gone, Some(Change::Dismiss(NodeId(4))));
         metrics.observers.clear();
-        let again = next_change(&metrics, &seen, &leaving_nodes(&[], &[4]));
+        let again = next_change(
+            &metrics,
+            &seen,
+            &leaving_nodes(&[], &[4]),
+            &BTreeMap::new(),
+            &Spreading::default(),
+        );
         assert_eq!(again, None, "it still runs, and is let in no more");
     }
 

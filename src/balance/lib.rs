@@ -154,7 +154,7 @@ pub fn plan(
     partitions: &[Movable],
     extent: Extent,
 ) -> Result<Vec<Move>, TooFewBrokers> {
-    let Draft { moves, held } = draft(places, partitions, extent);
+    let Draft { moves, held } = draft(places, partitions, extent, usize::MAX);
     for hindrance in held.into_values() {
         if let Hindrance::TooFewBrokers(error) = hindrance {
             return Err(error);
@@ -164,14 +164,11 @@ pub fn plan(
 }
 
 /// Brings partitions where they should be. One that cannot get there holds up no other.
-pub fn draft(places: &BTreeMap<BrokerId, Place>, partitions: &[Movable], extent: Extent) -> Draft {
-    draft_first(places, partitions, extent, usize::MAX)
-}
-
-/// The first steps of [`draft`], which copy at most `count_max` partitions beyond those that have to
-/// move. Each step improves the layout by itself, so a series of such drafts comes to an end. That is
-/// not true of an arbitrary part of the whole draft.
-pub fn draft_first(
+///
+/// The draft copies at most `count_max` partitions beyond those that have to move. Each step
+/// improves the layout by itself, so a series of limited drafts comes to an end. That is not true
+/// of an arbitrary part of a whole draft.
+pub fn draft(
     places: &BTreeMap<BrokerId, Place>,
     partitions: &[Movable],
     extent: Extent,
@@ -248,19 +245,10 @@ impl Repairs {
     }
 }
 
-/// Like [`heal_beside`], if no repair runs and none is urgent.
-pub fn heal(places: &BTreeMap<BrokerId, Place>, partitions: &[Movable], count_max: usize) -> Draft {
-    let repairs = Repairs {
-        count_max,
-        ..Repairs::default()
-    };
-    heal_beside(places, partitions, repairs)
-}
-
 /// Replaces the unusable replicas of as many partitions as `repairs` admits. The urgent partitions
 /// come first, from the smallest on, and then those with the fewest in-sync replicas. It changes no
 /// other replica, and crowds no rack.
-pub fn heal_beside(
+pub fn heal(
     places: &BTreeMap<BrokerId, Place>,
     partitions: &[Movable],
     mut repairs: Repairs,

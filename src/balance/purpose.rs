@@ -15,12 +15,8 @@ pub struct Standing {
 
 impl Standing {
     /// What a move between these lists of replicas achieves, if the numbers of replicas show it.
-    pub fn purpose(&self, from: &[i32], to: &[i32]) -> Option<String> {
-        self.purpose_beside(from, to, &[])
-    }
-
-    /// Like [`Self::purpose`], for a partition whose replicas on these brokers are `offline`.
-    pub fn purpose_beside(&self, from: &[i32], to: &[i32], offline: &[i32]) -> Option<String> {
+    /// The partition's replicas on the brokers `offline` are unavailable.
+    pub fn purpose(&self, from: &[i32], to: &[i32], offline: &[i32]) -> Option<String> {
         let count = |id: &i32| self.replicas.get(id).copied().unwrap_or(0);
         let removed = from.iter().filter(|id| !to.contains(id));
         let added = to.iter().filter(|id| !from.contains(id));
@@ -64,7 +60,8 @@ mod tests {
                 .map(|(id, rack)| (id, rack.to_owned()))
                 .into(),
         };
-        let purpose = |from: &[i32], to: &[i32]| standing.purpose(from, to).unwrap_or_default();
+        let purpose =
+            |from: &[i32], to: &[i32]| standing.purpose(from, to, &[]).unwrap_or_default();
         assert_eq!(
             purpose(&[1, 3], &[1, 4]),
             "broker 3 is being decommissioned"
@@ -81,7 +78,7 @@ mod tests {
             "spreads the replicas over more racks"
         );
         assert_eq!(
-            standing.purpose_beside(&[1], &[2], &[1]).unwrap(),
+            standing.purpose(&[1], &[2], &[1]).unwrap(),
             "replaces the offline replica on broker 1"
         );
     }

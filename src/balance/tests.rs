@@ -57,6 +57,14 @@ fn spread(places: &BTreeMap<BrokerId, Place>, replicas: &[Vec<BrokerId>]) -> (us
     (*counts.iter().max().unwrap(), *counts.iter().min().unwrap())
 }
 
+/// No repair runs, and none is urgent.
+fn at_most(count_max: usize) -> Repairs {
+    Repairs {
+        count_max,
+        ..Repairs::default()
+    }
+}
+
 /// The plan dropped a live replica, and the move then waited for the dead one.
 #[test]
 fn a_lower_factor_drops_dead_replicas_and_then_lagging_ones() {

@@ -369,7 +369,7 @@ fn apply_partition_changes(configs: &mut ConfigCache<'_>, delta: &MetadataDelta)
             config,
         });
     if !own.is_empty() {
-        here.replicas.apply_with_tiers(changes.collect(), image);
+        here.replicas.apply(changes.collect(), image);
     }
 }
 

@@ -160,7 +160,7 @@ pub(super) fn properties_leaving(
     FIRST.get_or_init(|| (path.to_owned(), pairs.clone()));
     let wanted = pairs.into_iter().filter(|(key, _)| is_wanted(key));
     let env = Sources::with_process_env(Vec::new(), None).env;
-    providers::resolve_leaving(&wanted.collect_tree(), &env, stays)
+    providers::resolve_for_client(&wanted.collect_tree(), &env, stays)
         .map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 

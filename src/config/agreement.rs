@@ -321,20 +321,6 @@ pub fn duration(layers: &Layers<'_>, image: &MetadataImage, name: &str) -> Durat
         })
 }
 
-/// [`Holders::topic_overrides`] for a topic that may be on any node.
-pub fn topic_overrides(layers: &Layers<'_>, image: &MetadataImage) -> Overrides {
-    Holders::ALL.topic_overrides(layers, image)
-}
-
-/// [`Holders::topic_entries`] for a topic that may be on any node.
-pub fn topic_entries(
-    layers: &Layers<'_>,
-    image: &MetadataImage,
-    replication_factor: usize,
-) -> Vec<ConfigEntry> {
-    Holders::ALL.topic_entries(layers, image, replication_factor)
-}
-
 /// The defaults of topics and groups that the node with these `layers` uses, by the names of the
 /// broker settings.
 pub fn defaults(layers: &Layers<'_>, image: &MetadataImage) -> Overrides {

@@ -54,23 +54,12 @@ pub(crate) fn is_own_key(key: &str) -> bool {
 }
 
 /// Resolves the placeholders in a client's bootstrap servers and security settings. Other settings
-/// are not used, so they stay unchanged.
-///
-/// # Errors
-/// A placeholder cannot be resolved.
-pub fn resolve_for_client(
-    properties: &BTreeMap<String, String>,
-    env: &[(String, String)],
-) -> Result<BTreeMap<String, String>, ConfigError> {
-    resolve_leaving(properties, env, &mut |_| false)
-}
-
-/// Like [`resolve_for_client`], but keeps a placeholder if its provider is not listed and `stays`
-/// accepts it.
+/// are not used, so they stay unchanged. So does a placeholder if its provider is not listed and
+/// `stays` accepts it.
 ///
 /// # Errors
 /// Another placeholder cannot be resolved.
-pub fn resolve_leaving(
+pub fn resolve_for_client(
     properties: &BTreeMap<String, String>,
     env: &[(String, String)],
     stays: &mut dyn FnMut(&str) -> bool,

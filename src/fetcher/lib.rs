@@ -75,7 +75,7 @@ impl Fetchers {
     /// Starts the fetcher threads, which execute `orders`.
     ///
     /// `broker_epoch` returns this broker's epoch once it is registered. `throttle` applies to
-    /// replicas that are not in sync.
+    /// replicas that are not in sync. Leaders that cannot be reached are reported into `problems`.
     ///
     /// # Errors
     /// Fails if the operating system cannot create a thread or a timer.
@@ -88,72 +88,53 @@ impl Fetchers {
             Arc<Throttle>,
         ),
         orders: mpsc::UnboundedReceiver<FetchOrder>,
+        problems: &Problems,
     ) -> std::io::Result<Self> {
-        let shared = (broker_epoch, throttle);
-        let problems = Problems::default();
-        start_reporting(config, security, metadata, shared, orders, &problems)
+        let wire = |number: u32| i32::try_from(number).unwrap_or(i32::MAX);
+        let replica = &config.replica;
+        let largest = u64::from(replica.fetch_response_size_max)
+            + u64::from(config.network.request_size_max)
+            + (1 << 20);
+        let settings = Settings {
+            me: config.node_id,
+            static_config: config.values.clone(),
+            listener: config.inter_broker_listener.clone(),
+            security,
+            metadata,
+            broker_epoch,
+            throttle,
+            problems: problems.clone(),
+            reads_nearby: config.broker.reads_nearby,
+            allows_spare_fetch: pipeline::allows_spare(replica, config.broker.reads_nearby),
+            wait_max: replica.fetch_wait_max,
+            request_timeout: replica.request_timeout,
+            bytes_min: wire(replica.fetch_size_min),
+            response_bytes_max: wire(replica.fetch_response_size_max),
+            partition_bytes_max: wire(replica.fetch_size_max),
+            frame_bytes_max: usize::try_from(largest).unwrap_or(usize::MAX),
+        };
+        let settings = Arc::new(settings);
+        let mut runner = Runner::new(problems);
+        let mut others = Vec::new();
+        let mut start = |orders, others: Vec<FetchOrders>| {
+            let settings = settings.clone();
+            runner.start("fetcher", Needs::Sockets, async move || {
+                route_orders(settings, orders, &others).await;
+            })
+        };
+        for _ in 1..replica.fetcher_count {
+            let (queue, orders) = following::queue();
+            others.push(queue);
+            start(orders, Vec::new())?;
+        }
+        start(orders, others)?;
+        Ok(Self(runner))
     }
 
     /// Stops fetching. Records that were already received have been passed to their partitions.
     pub fn stop(self) {
         self.0.stop();
     }
-}
-
-/// Like [`Fetchers::start`], and reports the leaders that cannot be reached into `problems`.
-///
-/// # Errors
-/// Fails if the operating system cannot create a thread or a timer.
-pub fn start_reporting(
-    config: &NodeConfig,
-    security: ClientSecurity,
-    metadata: Publisher,
-    (broker_epoch, throttle): (
-        Box<dyn Fn() -> Option<BrokerEpoch> + Send + Sync>,
-        Arc<Throttle>,
-    ),
-    orders: mpsc::UnboundedReceiver<FetchOrder>,
-    problems: &Problems,
-) -> std::io::Result<Fetchers> {
-    let wire = |number: u32| i32::try_from(number).unwrap_or(i32::MAX);
-    let replica = &config.replica;
-    let largest = u64::from(replica.fetch_response_size_max)
-        + u64::from(config.network.request_size_max)
-        + (1 << 20);
-    let settings = Settings {
-        me: config.node_id,
-        static_config: config.values.clone(),
-        listener: config.inter_broker_listener.clone(),
-        security,
-        metadata,
-        broker_epoch,
-        throttle,
-        problems: problems.clone(),
-        reads_nearby: config.broker.reads_nearby,
-        allows_spare_fetch: pipeline::allows_spare(replica, config.broker.reads_nearby),
-        wait_max: replica.fetch_wait_max,
-        request_timeout: replica.request_timeout,
-        bytes_min: wire(replica.fetch_size_min),
-        response_bytes_max: wire(replica.fetch_response_size_max),
-        partition_bytes_max: wire(replica.fetch_size_max),
-        frame_bytes_max: usize::try_from(largest).unwrap_or(usize::MAX),
-    };
-    let settings = Arc::new(settings);
-    let mut runner = Runner::new(problems);
-    let mut others = Vec::new();
-    let mut start = |orders, others: Vec<FetchOrders>| {
-        let settings = settings.clone();
-        runner.start("fetcher", Needs::Sockets, async move || {
-            route_orders(settings, orders, &others).await;
-        })
-    };
-    for _ in 1..replica.fetcher_count {
-        let (queue, orders) = following::queue();
-        others.push(queue);
-        start(orders, Vec::new())?;
-    }
-    start(orders, others)?;
-    Ok(Fetchers(runner))
 }
 
 /// Which of `count` threads fetches a partition. A topic's partitions are assigned round-robin.

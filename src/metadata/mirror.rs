@@ -382,14 +382,8 @@ impl SourceTopic {
     /// - Tiered storage settings in `self.settings` replace the local values.
     /// - The rest of `self.settings` is applied only if the topic is new to the mirror
     ///   (`first_state` is set).
-    pub fn settings_over(&self, local: &Overrides) -> Overrides {
-        self.settings_of_copy(local, false)
-    }
-
-    /// Returns the local topic's settings after the source's settings are applied to `local`, by
-    /// the rules of `settings_over`. If `is_standby` is set, `delete.protection` is also taken from
-    /// the source.
-    pub fn settings_of_copy(&self, local: &Overrides, is_standby: bool) -> Overrides {
+    /// - If `is_standby` is set, `delete.protection` is also taken from the source.
+    pub fn settings_over(&self, local: &Overrides, is_standby: bool) -> Overrides {
         let follows = |key: &str| follows_source_of(key, is_standby);
         let mut settings = local.clone();
         settings.retain(|key, _| !follows(key));

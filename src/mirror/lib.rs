@@ -72,7 +72,8 @@ use ottla_broker::findings::FindingsFile;
 use ottla_broker::mirrors::{Asked, Call};
 use ottla_metadata::mirror::{Mirror, MirrorState};
 use ottla_metadata::{ImageVersion, MetadataImage};
-use ottla_quorum::{AddressRoster, carriers_with_roster};
+use ottla_quorum::AddressRoster;
+use ottla_quorum::Carriers;
 use ottla_runtime::task;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
@@ -118,7 +119,7 @@ impl Mirrors {
     ) -> Self {
         let (sender, calls) = mpsc::channel(CALLS_MAX);
         broker.mirrors.get_or_init(|| sender);
-        let carriers = || carriers_with_roster(roster.clone(), &broker.security.to_quorum);
+        let carriers = || Carriers::new(roster.clone(), &broker.security.to_quorum);
         let local = Local::new(broker.clone(), incarnation, carriers);
         Self {
             local,

@@ -60,8 +60,7 @@ impl Source {
             Feature::Failover.refusal_of("OAUTHBEARER and references to secrets")
         );
         let allowlist = Allowlist::of(&broker.config.values);
-        let security =
-            login::security_within(&mirror.secret, allowlist).map_err(anyhow::Error::msg)?;
+        let security = login::security(&mirror.secret, allowlist).map_err(anyhow::Error::msg)?;
         let client = Client::new(
             addresses.collect::<Result<_>>()?,
             REQUEST_WITHIN,

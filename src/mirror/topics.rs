@@ -237,7 +237,7 @@ impl Comparison<'_> {
                 let is_standby = self.image.mirrors().is_standby(self.mirror);
                 let differs = found.partitions.len() > local.partition_count()
                     || topic.is_near_epochs_of(local)
-                    || topic.settings_of_copy(&old, is_standby) != old;
+                    || topic.settings_over(&old, is_standby) != old;
                 Ok((is_current && differs).then_some(topic))
             }
             Some(state) if state.is_read_only() => Err(format!(

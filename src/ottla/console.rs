@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_platform::sync::Mutex;
-use ottla_quorum::{Carriers, carriers_with_roster, relay};
+use ottla_quorum::{Carriers, relay};
 use ottla_runtime::task;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::LocalSet;
@@ -144,7 +144,7 @@ impl Console {
 
     /// Connections to the other nodes that nobody else uses. Each opens with its first request.
     pub(crate) fn new_carriers(&self) -> Carriers {
-        carriers_with_roster(self.monitor.roster(), &self.to_quorum)
+        Carriers::new(self.monitor.roster(), &self.to_quorum)
     }
 
     pub(crate) const fn has_outside_registry(&self) -> bool {

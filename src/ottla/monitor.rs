@@ -38,7 +38,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_client::remote::RemoteStatus;
 use ottla_mirror::Reports;
 use ottla_platform::sync::Mutex;
-use ottla_quorum::{AddressRoster, Carriers, carriers_with_roster, roster_of};
+use ottla_quorum::{AddressRoster, Carriers};
 use ottla_storage::time::WallMillis;
 
 use crate::broker::Broker;
@@ -100,7 +100,7 @@ pub struct Monitor {
 impl Monitor {
     pub fn new(config: NodeConfig, counters: Arc<Counters>, to_quorum: &ClientSecurity) -> Self {
         Self {
-            carriers: carriers_with_roster(
+            carriers: Carriers::new(
                 AddressRoster::new(Some(config.node_id), &config.peers),
                 to_quorum,
             ),
@@ -124,7 +124,7 @@ impl Monitor {
     }
 
     pub(crate) fn roster(&self) -> AddressRoster {
-        roster_of(&self.carriers)
+        self.carriers.roster()
     }
 
     /// Where this broker's mirrors publish their state.

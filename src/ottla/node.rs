@@ -398,7 +398,7 @@ impl Node {
         let config = identity::complete_config(config, &*disks.storage, &stop_channel)?;
         let publisher = Publisher::default();
         let counters = Arc::<Counters>::default();
-        let security = Security::start_reporting(&config, &publisher, &counters.problems)?;
+        let security = Security::start(&config, &publisher, &counters.problems)?;
         let monitor = Arc::new(Monitor::new(
             config.clone(),
             counters.clone(),
@@ -536,7 +536,7 @@ impl Node {
             let registration = broker.registration.clone();
             let epoch = Box::new(move || *registration.borrow());
             let throttle = broker.follower_throttle.clone();
-            ottla_fetcher::start_reporting(
+            Fetchers::start(
                 &config,
                 security.to_brokers.clone(),
                 metadata,

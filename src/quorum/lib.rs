@@ -69,9 +69,7 @@ pub use ottla_broker::members::node_id;
 pub use roster::AddressRoster;
 pub use strangers::Strangers;
 use transport::describe_dns_resolution;
-pub use transport::{
-    Carriers, carriers_with_roster, roster_of, send_health_check, split_host_port,
-};
+pub use transport::{Carriers, send_health_check, split_host_port};
 
 /// The interval at which a starting node polls its peers.
 const PEER_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -344,7 +342,7 @@ pub struct QuorumMember {
     /// register the handler for those calls.
     pub door: BrokerDoor,
     server: Option<Server>,
-    handles: MemberHandles,
+    pub handles: MemberHandles,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -360,16 +358,13 @@ pub struct MemberHandles {
     pub admission: watch::Receiver<AdmissionStatus>,
 }
 
-impl MemberHandles {
-    pub fn of(member: &QuorumMember) -> Self {
-        member.handles.clone()
-    }
-}
-
 impl QuorumMember {
     /// Finds the quorum that this node belongs to, or creates one. Returns as soon as the cluster
     /// is known, which may be before it has a leader. Must be called within a runtime that lives as
     /// long as the node.
+    ///
+    /// With `join_client` the node can ask to join an existing cluster, and with `registry` it
+    /// admits other nodes.
     ///
     /// # Errors
     /// See [`QuorumError`]. Unreachable or misconfigured peers cause no error: the node logs the
@@ -378,15 +373,104 @@ impl QuorumMember {
         config: QuorumConfig,
         listener: Option<Listener>,
         machine: impl StateMachine,
+        (roster, join_client, registry): (AddressRoster, JoinClient, Option<NodeRegistry>),
     ) -> Result<Self, QuorumError> {
-        let roster = AddressRoster::new(Some(config.node), &config.peers);
-        start_with_join_support(
+        if let Some(address) = join_client
+            .address
+            .clone()
+            .filter(|_| config.peers.is_empty())
+        {
+            roster.set_own_address(address);
+        }
+        let me = Hello {
+            incarnation: config.identity.incarnation(),
+            node: config.node,
+            directory: config.identity.voter().unwrap_or(config.directory),
+            cluster: config.identity.cluster(),
+            // `Elsewhere` means that this node once had a Raft log in another directory. So the cluster
+            // already has a quorum, which must not be initialized again.
+            is_initialized: config.identity.quorum_log() == QuorumLog::Elsewhere,
+            peers: PeersDigest::of(&config.peers),
+        };
+        let listener_state = ListenerState::new(me, roster.clone());
+        let limits = listener_config(config.policy.clone());
+        let connection_factory =
+            listener::QuorumConnectionFactory(listener_state.clone(), config.policy.clone());
+        let serve = |listener| {
+            Server::start_guarded(listener, &limits, LISTENER_LIMITS, &connection_factory)
+        };
+        let server = listener.map(serve).transpose()?;
+        let peer_poller = PeerPoller {
+            peers: config.peers.clone(),
+            connections: Peers::with_roster(roster, &config.dialling),
+            listener_state: listener_state.clone(),
+        };
+        let mut startup = QuorumStartup {
             config,
-            listener,
-            machine,
-            (roster, JoinClient::default(), None),
-        )
-        .await
+            listener_state,
+            peer_poller,
+            seeds: join_client.seeds.clone(),
+            raft: None,
+            must_join: false,
+        };
+        let raft = startup.run(machine).await?;
+        let me = startup.listener_state.hello();
+        let left_behind = MembersWithNewAddress::find(
+            &raft,
+            &startup.peer_poller,
+            join_client.address.as_deref(),
+        );
+        let would_found = startup.is_standalone();
+        let has_registry = registry.is_some();
+        let manager = MembershipManager::new(
+            raft.clone(),
+            startup.peer_poller,
+            startup.config.leaving,
+            registry,
+        );
+        startup.listener_state.set_membership_manager(&manager);
+        let (admitted, admission) = watch::channel(AdmissionStatus::Pending);
+        task::spawn(membership::log_leader_changes(raft.clone()));
+        let mut tasks = vec![task::spawn(majority::warn_about_lost_majority(
+            raft.clone(),
+        ))];
+        if server.is_some() {
+            tasks.push(task::spawn(manager.clone().run()));
+            let named = join_client.seeds.iter().chain(&manager.peer_poller.peers);
+            tasks.extend(named.map(|it| {
+                task::spawn(following::announce_cluster_to_non_member(
+                    manager.clone(),
+                    it.address(),
+                ))
+            }));
+            tasks.push(task::spawn(following::follow_membership_changes(
+                manager.clone(),
+                startup.config.identity,
+                would_found,
+            )));
+            tasks.extend(
+                has_registry.then(|| {
+                    task::spawn(join_client.maintain_membership(manager.clone(), admitted))
+                }),
+            );
+        } else {
+            tasks.push(task::spawn(following::warn_of_missing_listener(
+                raft.clone(),
+            )));
+        }
+        Ok(Self {
+            raft,
+            cluster: me.cluster.unwrap_or_default(),
+            door: BrokerDoor(startup.listener_state),
+            server,
+            handles: MemberHandles {
+                left_behind,
+                quorum: me.quorum_id().unwrap_or_default(),
+                handle: QuorumHandle(manager),
+                admission,
+            },
+            tasks,
+        })
     }
 
     /// Stops this node's Raft member and the quorum listener. The Raft log is durable when this
@@ -403,110 +487,6 @@ impl QuorumMember {
         }
         self.door.drop_service();
     }
-}
-
-/// Like [`QuorumMember::start`], but the node can also ask to join an existing cluster
-/// (`join_client`) and admit other nodes (`registry`).
-///
-/// # Errors
-/// See [`QuorumError`].
-pub async fn start_with_join_support(
-    config: QuorumConfig,
-    listener: Option<Listener>,
-    machine: impl StateMachine,
-    (roster, join_client, registry): (AddressRoster, JoinClient, Option<NodeRegistry>),
-) -> Result<QuorumMember, QuorumError> {
-    if let Some(address) = join_client
-        .address
-        .clone()
-        .filter(|_| config.peers.is_empty())
-    {
-        roster.set_own_address(address);
-    }
-    let me = Hello {
-        incarnation: config.identity.incarnation(),
-        node: config.node,
-        directory: config.identity.voter().unwrap_or(config.directory),
-        cluster: config.identity.cluster(),
-        // `Elsewhere` means that this node once had a Raft log in another directory. So the cluster
-        // already has a quorum, which must not be initialized again.
-        is_initialized: config.identity.quorum_log() == QuorumLog::Elsewhere,
-        peers: PeersDigest::of(&config.peers),
-    };
-    let listener_state = ListenerState::new(me, roster.clone());
-    let limits = listener_config(config.policy.clone());
-    let connection_factory =
-        listener::QuorumConnectionFactory(listener_state.clone(), config.policy.clone());
-    let serve =
-        |listener| Server::start_guarded(listener, &limits, LISTENER_LIMITS, &connection_factory);
-    let server = listener.map(serve).transpose()?;
-    let peer_poller = PeerPoller {
-        peers: config.peers.clone(),
-        connections: Peers::with_roster(roster, &config.dialling),
-        listener_state: listener_state.clone(),
-    };
-    let mut startup = QuorumStartup {
-        config,
-        listener_state,
-        peer_poller,
-        seeds: join_client.seeds.clone(),
-        raft: None,
-        must_join: false,
-    };
-    let raft = startup.run(machine).await?;
-    let me = startup.listener_state.hello();
-    let left_behind =
-        MembersWithNewAddress::find(&raft, &startup.peer_poller, join_client.address.as_deref());
-    let would_found = startup.is_standalone();
-    let has_registry = registry.is_some();
-    let manager = MembershipManager::new(
-        raft.clone(),
-        startup.peer_poller,
-        startup.config.leaving,
-        registry,
-    );
-    startup.listener_state.set_membership_manager(&manager);
-    let (admitted, admission) = watch::channel(AdmissionStatus::Pending);
-    task::spawn(membership::log_leader_changes(raft.clone()));
-    let mut tasks = vec![task::spawn(majority::warn_about_lost_majority(
-        raft.clone(),
-    ))];
-    if server.is_some() {
-        tasks.push(task::spawn(manager.clone().run()));
-        let named = join_client.seeds.iter().chain(&manager.peer_poller.peers);
-        tasks.extend(named.map(|it| {
-            task::spawn(following::announce_cluster_to_non_member(
-                manager.clone(),
-                it.address(),
-            ))
-        }));
-        tasks.push(task::spawn(following::follow_membership_changes(
-            manager.clone(),
-            startup.config.identity,
-            would_found,
-        )));
-        tasks.extend(
-            has_registry
-                .then(|| task::spawn(join_client.maintain_membership(manager.clone(), admitted))),
-        );
-    } else {
-        tasks.push(task::spawn(following::warn_of_missing_listener(
-            raft.clone(),
-        )));
-    }
-    Ok(QuorumMember {
-        raft,
-        cluster: me.cluster.unwrap_or_default(),
-        door: BrokerDoor(startup.listener_state),
-        server,
-        handles: MemberHandles {
-            left_behind,
-            quorum: me.quorum_id().unwrap_or_default(),
-            handle: QuorumHandle(manager),
-            admission,
-        },
-        tasks,
-    })
 }
 
 /// Polls the nodes of `--peers` by exchanging `Hello` messages, in which each node reports its id,

@@ -170,7 +170,7 @@ impl MembershipManager {
                 return;
             }
         }
-        let Some(step) = seating.next_step_with(&metrics, &seen, &spreading) else {
+        let Some(step) = seating.next_step(&metrics, &seen, &spreading) else {
             return;
         };
         match self

@@ -357,18 +357,18 @@ pub struct Carriers {
 }
 
 impl Carriers {
-    /// Creates an empty connection pool. `named` holds the nodes of `--peers`.
-    pub fn new(named: &[config::Peer], security: &ClientSecurity) -> Self {
-        carriers_with_roster(Peers::new(None, named, security).roster().clone(), security)
+    /// Creates an empty connection pool. Connections use the node's `roster` to tell this cluster
+    /// from a restored backup of it.
+    pub fn new(roster: AddressRoster, security: &ClientSecurity) -> Self {
+        Self {
+            peers: Peers::with_roster(roster.clone(), security),
+            for_orders: Peers::with_roster(roster, security),
+        }
     }
-}
 
-/// Like [`Carriers::new`], but shares the node's `roster`. Connections use the roster to tell this
-/// cluster from a restored backup of it.
-pub fn carriers_with_roster(roster: AddressRoster, security: &ClientSecurity) -> Carriers {
-    Carriers {
-        peers: Peers::with_roster(roster.clone(), security),
-        for_orders: Peers::with_roster(roster, security),
+    /// The node's shared roster of quorum addresses, for creating further connection pools.
+    pub fn roster(&self) -> AddressRoster {
+        self.peers.roster().clone()
     }
 }
 
@@ -391,12 +391,6 @@ pub async fn send_health_check(
         )
         .await
         .ok()
-}
-
-/// Returns the node's shared `AddressRoster` of quorum addresses, for creating further connection
-/// pools.
-pub fn roster_of(carriers: &Carriers) -> AddressRoster {
-    carriers.peers.roster().clone()
 }
 
 impl Carry for Carriers {
@@ -529,7 +523,10 @@ mod tests {
         for _ in 0..2 {
             assert_eq!(call().await.unwrap(), 8_u128.to_be_bytes());
         }
-        let carriers = Carriers::new(&peer_list_with_address(&other), &ClientSecurity::default());
+        let carriers = Carriers::new(
+            AddressRoster::new(None, &peer_list_with_address(&other)),
+            &ClientSecurity::default(),
+        );
         let call = || carriers.carry(&peer, CarryClass::Lifecycle, b"register", CALL_TIMEOUT);
         assert!(matches!(call().await, Err(CarryError::NotSent(_))));
         assert_eq!(call().await.unwrap(), 8_u128.to_be_bytes());

@@ -77,21 +77,8 @@ impl Tally {
     }
 }
 
-/// Like [`sweep_by`], when no backup has expired.
-pub async fn sweep(bucket: &Bucket, image: &MetadataImage, is_dry_run: bool) -> Result<Swept> {
-    sweep_by(
-        bucket,
-        image,
-        &Order {
-            is_dry_run,
-            ..Order::default()
-        },
-    )
-    .await
-}
-
 /// Runs a sweep. Except in a dry run, `image` must include the record that began the sweep.
-pub async fn sweep_by(bucket: &Bucket, image: &MetadataImage, order: &Order) -> Result<Swept> {
+pub async fn sweep(bucket: &Bucket, image: &MetadataImage, order: &Order) -> Result<Swept> {
     let fence = if order.is_dry_run {
         u64::MAX
     } else {

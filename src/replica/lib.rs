@@ -256,12 +256,6 @@ impl Replica {
         submitted
     }
 
-    /// Reports that a batch of any producer may have failed. A batch with an
-    /// [`OrderGuard`](request::OrderGuard) needs no such report.
-    pub fn report_unsubmitted_batch(&self) {
-        self.first_batches.lock().on_failure(self.clock.mono());
-    }
-
     /// Starts opening the log if it is closed. If the attempt fails with a temporary error, the
     /// replica's watchers are not notified. A caller that waits for the log must therefore call
     /// this again periodically.

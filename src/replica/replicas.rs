@@ -335,14 +335,9 @@ impl Replicas {
         self.directories.set_feature_level(level);
     }
 
-    /// Creates the new replicas, and passes each changed partition's metadata to its replica.
-    pub fn apply(&self, changes: Vec<PartitionChange<'_>>) {
-        self.apply_with_tiers(changes, &MetadataImage::default());
-    }
-
-    /// Like [`Self::apply`], but also gives tiered replicas the state of their remote logs from
-    /// `image`.
-    pub fn apply_with_tiers(&self, changes: Vec<PartitionChange<'_>>, image: &MetadataImage) {
+    /// Creates the new replicas, and passes each changed partition's metadata to its replica. Tiered
+    /// replicas also get the state of their remote logs from `image`.
+    pub fn apply(&self, changes: Vec<PartitionChange<'_>>, image: &MetadataImage) {
         let new: Vec<_> = {
             let map = self.map.all.load();
             changes

@@ -270,12 +270,15 @@ impl TestBroker {
     }
 
     fn apply_partition(&self, key: ReplicaKey, partition: &PartitionImage) {
-        self.replicas.apply(vec![PartitionChange {
-            key,
-            topic: &Arc::from("t"),
-            partition,
-            config: &self.topic_config(),
-        }]);
+        self.replicas.apply(
+            vec![PartitionChange {
+                key,
+                topic: &Arc::from("t"),
+                partition,
+                config: &self.topic_config(),
+            }],
+            &ottla_metadata::MetadataImage::default(),
+        );
     }
 
     fn replica(&self) -> Arc<Replica> {

@@ -66,20 +66,12 @@ struct Builder<'a> {
 }
 
 impl Security {
-    /// Without security settings it reads nothing and starts no thread.
+    /// Without security settings it reads nothing and starts no thread. Later failures of
+    /// certificates, token keys and the audit log are reported into `problems`.
     ///
     /// # Errors
     /// [`SetupError`].
-    pub fn start(node: &NodeConfig, metadata: &Publisher) -> Result<Arc<Self>, SetupError> {
-        Self::start_reporting(node, metadata, &Problems::default())
-    }
-
-    /// Like [`Security::start`], and reports later failures of certificates, token keys and the
-    /// audit log into `problems`.
-    ///
-    /// # Errors
-    /// [`SetupError`].
-    pub fn start_reporting(
+    pub fn start(
         node: &NodeConfig,
         metadata: &Publisher,
         problems: &Problems,

@@ -47,7 +47,7 @@ use ottla_client::remote::RemoteStatus;
 use ottla_metadata::remote::{LogChange, RemoteChange};
 use ottla_metadata::{ImageVersion, MetadataImage};
 use ottla_quorum::relay;
-use ottla_quorum::{AddressRoster, Carriers, carriers_with_roster};
+use ottla_quorum::{AddressRoster, Carriers};
 use ottla_remote::{Error, Quorum, Result, Traffic, async_trait};
 use ottla_runtime::task;
 use ottla_telemetry::problems::Reporter;
@@ -104,7 +104,7 @@ impl Service {
     ) -> Self {
         let (sender, calls) = mpsc::channel(CALLS_MAX);
         broker.remote.calls.get_or_init(|| sender);
-        let carriers = carriers_with_roster(roster, &broker.security.to_quorum);
+        let carriers = Carriers::new(roster, &broker.security.to_quorum);
         let mut reporter = broker.problem_list().reporter();
         reporter.replace(Vec::new(), unchecked(has_store(broker)));
         Self {

@@ -11,7 +11,7 @@ use ottla_metadata::remote::{RemoteChange, RemoteStore};
 use ottla_platform::collect::CollectTree as _;
 use ottla_remote::catalog::{self, Expiry, Retention};
 use ottla_remote::name::Directory;
-use ottla_remote::sweep::{Order, Swept, sweep_by};
+use ottla_remote::sweep::{Order, Swept, sweep};
 use ottla_remote::{Error, Result, stamp};
 use ottla_replica::ReplicaKey;
 use ottla_telemetry::clock;
@@ -188,7 +188,7 @@ async fn pass(
     };
     let (image, mut swept) = loop {
         let image = agent.image();
-        let swept = sweep_by(&connection.bucket, &image, &order).await?;
+        let swept = sweep(&connection.bucket, &image, &order).await?;
         let gone = kind.gives_up(&swept.unreadable);
         if gone.is_empty() {
             break (image, swept);

@@ -25,7 +25,6 @@ use std::sync::atomic::Ordering;
 use self::snapshots::SnapshotTracker;
 use self::start_sync::StartSync;
 use crate::batch::BatchView;
-use crate::directory::DirectoryFailure;
 use crate::epoch_cache::EpochCache;
 use crate::holdup::{CleanupDelayKind, Holdup};
 use crate::ids::{LeaderEpoch, Offset};
@@ -285,12 +284,6 @@ impl PartitionLog {
         let expiration = self.config.producers.expiry;
         self.snapshots.expire_idle_producers(now, expiration);
         self.producers.remove_some_expired(now, expiration)
-    }
-
-    /// The failure that took the log's data directory offline, or `None` while the directory is
-    /// online.
-    pub fn directory_failure(&self) -> Option<Arc<DirectoryFailure>> {
-        self.shared.directory.failure()
     }
 
     /// Records the high watermark, clamped to the log's start and end. Neither the last stable

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Change, Leaving, Seen, Spreading, choose_voters, has_joint_majority, is_caught_up, is_healthy,
-    next_change_in_racks,
+    next_change,
 };
 use crate::metrics::Metrics;
 use crate::types::NodeId;
@@ -72,13 +72,9 @@ pub enum Step {
 
 impl Seating {
     /// Returns the leader's next action, or `None` if there is nothing to do now. `metrics` must
-    /// come from the leader. `seen` lists the nodes that the leader can reach.
-    pub fn next_step(&self, metrics: &Metrics, seen: &[Seen]) -> Option<Step> {
-        self.next_step_with(metrics, seen, &Spreading::default())
-    }
-
-    /// Like [`Self::next_step`]. If nothing else is due, it also moves a vote to another rack.
-    pub fn next_step_with(
+    /// come from the leader. `seen` lists the nodes that the leader can reach. If nothing else is
+    /// due, the action may move a vote to another rack.
+    pub fn next_step(
         &self,
         metrics: &Metrics,
         seen: &[Seen],
@@ -106,7 +102,7 @@ impl Seating {
             leaving
                 .votes
                 .extend(metrics.observers.keys().filter(is_held_back));
-            next_change_in_racks(metrics, seen, &leaving, &self.racks, spreading).map(Step::Change)
+            next_change(metrics, seen, &leaving, &self.racks, spreading).map(Step::Change)
         });
         needed.or_else(|| {
             let after = spreading.after_next_move(metrics, self)?;
@@ -327,14 +323,18 @@ pub(super) mod tests {
                 &[
                     reachable_node_with_disk(4, 4),
                     reachable_node_with_disk(5, 5)
-                ]
+                ],
+                &Spreading::default()
             ),
             None
         );
         let (metrics, mut seating) = healthy_cluster(2, 5);
         (seating.brokers_only, seating.withdrawn) = (node_ids(&[3]), node_ids(&[4]));
         let promoted = Step::Change(Change::Voters(node_ids(&[1, 2, 5])));
-        assert_eq!(seating.next_step(&metrics, &[]), Some(promoted));
+        assert_eq!(
+            seating.next_step(&metrics, &[], &Spreading::default()),
+            Some(promoted)
+        );
     }
 
     /// Regression: a leader with `--join` polls no `--peers`, so it never promoted a founder.
@@ -344,9 +344,15 @@ pub(super) mod tests {
         seating.joined = node_ids(&[1]);
         seating.withdrawn = node_ids(&[3]);
         let promoted = Step::Change(Change::Voters(node_ids(&[1, 2, 4])));
-        assert_eq!(seating.next_step(&metrics, &[]), Some(promoted));
+        assert_eq!(
+            seating.next_step(&metrics, &[], &Spreading::default()),
+            Some(promoted)
+        );
         mark_unresponsive(&mut metrics, 4);
-        assert_eq!(seating.next_step(&metrics, &[]), None);
+        assert_eq!(
+            seating.next_step(&metrics, &[], &Spreading::default()),
+            None
+        );
     }
 
     #[test]
@@ -355,7 +361,7 @@ pub(super) mod tests {
         metrics.node = NodeId(4);
         mark_unresponsive(&mut metrics, 3);
         assert_eq!(
-            seating.next_step(&metrics, &[]),
+            seating.next_step(&metrics, &[], &Spreading::default()),
             Some(Step::Transfer(NodeId(2)))
         );
     }
@@ -367,12 +373,21 @@ pub(super) mod tests {
         seating.racks = (1..).map(NodeId).zip(racks).collect();
         mark_unresponsive(&mut metrics, 4);
         mark_unresponsive(&mut metrics, 5);
-        assert_eq!(seating.next_step(&metrics, &[]), None);
+        assert_eq!(
+            seating.next_step(&metrics, &[], &Spreading::default()),
+            None
+        );
         seating.dead = node_ids(&[4, 5]);
         let replaced = Step::Change(Change::FewerVotes(node_ids(&[1, 2, 3, 5, 7])));
-        assert_eq!(seating.next_step(&metrics, &[]), Some(replaced));
+        assert_eq!(
+            seating.next_step(&metrics, &[], &Spreading::default()),
+            Some(replaced)
+        );
         seating.brokers_only = node_ids(&[6, 7]);
-        assert_eq!(seating.next_step(&metrics, &[]), None);
+        assert_eq!(
+            seating.next_step(&metrics, &[], &Spreading::default()),
+            None
+        );
     }
 
     #[test]
@@ -381,7 +396,7 @@ pub(super) mod tests {
         mark_unresponsive(&mut metrics, 4);
         seating.withdrawn = node_ids(&[1]);
         assert_eq!(
-            seating.next_step(&metrics, &[]),
+            seating.next_step(&metrics, &[], &Spreading::default()),
             Some(Step::Transfer(NodeId(3)))
         );
     }
@@ -392,18 +407,25 @@ pub(super) mod tests {
         let from = None;
         let to = Some(NodeId(3));
         assert_eq!(
-            seating.next_step(&metrics, &[reachable_node_with_disk(3, 9)]),
+            seating.next_step(
+                &metrics,
+                &[reachable_node_with_disk(3, 9)],
+                &Spreading::default()
+            ),
             Some(Step::Promise { from, to })
         );
         seating.promised = node_ids(&[3]);
         let (mut metrics, _) = healthy_cluster(2, 4);
         mark_unresponsive(&mut metrics, 3);
-        assert_eq!(seating.next_step(&metrics, &[]), None);
+        assert_eq!(
+            seating.next_step(&metrics, &[], &Spreading::default()),
+            None
+        );
         seating.dead = node_ids(&[3]);
         let from = to;
         let to = Some(NodeId(4));
         assert_eq!(
-            seating.next_step(&metrics, &[]),
+            seating.next_step(&metrics, &[], &Spreading::default()),
             Some(Step::Promise { from, to })
         );
     }

@@ -1,9 +1,11 @@
 //! The simulated users of the quorum: clients that propose and read, and the task with which the
 //! leader maintains the membership.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ottla_raft::members::Spreading;
 use ottla_raft::members::{Leaving, Seen, next_change};
 use ottla_raft::{LogIndex, Member, NodeId, ProposeError, Raft};
 use tokio::time::sleep;
@@ -106,8 +108,13 @@ impl SimulatedCluster {
                     },
                 })
                 .collect();
-            if let Some(change) = next_change(&metrics, &seen, &Leaving::default())
-                && raft.change_membership(change).await.is_ok()
+            if let Some(change) = next_change(
+                &metrics,
+                &seen,
+                &Leaving::default(),
+                &BTreeMap::new(),
+                &Spreading::default(),
+            ) && raft.change_membership(change).await.is_ok()
             {
                 self.history
                     .update_counts(|counts| counts.membership_changes += 1);

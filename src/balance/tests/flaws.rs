@@ -80,7 +80,7 @@ fn balancing_fills_no_broker_with_a_flaw_for_the_topic_and_names_the_setting() {
     ] {
         let places = cluster("- -", "2", settings);
         let partitions = vec![of_topic(&places, "1", own); 2];
-        let moves = draft(&places, &partitions, Extent::Even).moves;
+        let moves = draft(&places, &partitions, Extent::Even, usize::MAX).moves;
         assert_eq!(moves.is_empty(), blocking.is_some(), "{settings} {own}");
         let flaws = flaws_against_balancing(&places, &partitions);
         let named = flaws
@@ -101,7 +101,7 @@ fn balancing_compares_with_the_broker_that_gives_and_fills_no_drained_or_rackles
     ] {
         let places = cluster(words, odd, WEEK);
         let partitions: Vec<_> = before.split(' ').map(|it| placed(&places, it)).collect();
-        let draft = draft(&places, &partitions, Extent::EvenLoad);
+        let draft = draft(&places, &partitions, Extent::EvenLoad, usize::MAX);
         let sorted = outcome(&partitions, &draft);
         let mut sorted: Vec<String> = sorted
             .split(' ')
@@ -139,7 +139,7 @@ fn healing_waits_if_the_new_replicas_together_would_lose_records() {
         let places = cluster(words, odd, settings);
         let mut partitions = [of_topic(&places, "123", own)];
         partitions[0].unusable = partitions[0].out_of_sync.clone();
-        let draft = heal(&places, &partitions, 8);
+        let draft = heal(&places, &partitions, at_most(8));
         assert_eq!(
             outcome(&partitions, &draft),
             expected,
@@ -166,7 +166,7 @@ fn a_needed_move_prefers_brokers_without_a_flaw_and_otherwise_takes_any() {
             factor,
             ..of_topic(&places, "123", own)
         }];
-        let draft = draft(&places, &partitions, Extent::Needed);
+        let draft = draft(&places, &partitions, Extent::Needed, usize::MAX);
         assert_eq!(
             outcome(&partitions, &draft),
             expected,
@@ -185,7 +185,7 @@ fn another_target_is_compared_with_the_replicas_before_the_move() {
             unusable: ids(&[3, 4]),
             ..placed(&places, "124")
         }];
-        let draft = heal(&places, &partitions, 8);
+        let draft = heal(&places, &partitions, at_most(8));
         assert_eq!(outcome(&partitions, &draft), expected, "{odd}");
     }
 }
@@ -200,7 +200,7 @@ fn a_needed_move_gets_a_target_that_loses_records_only_if_it_had_one() {
             unusable: ids(&[2]),
             ..placed(&places, "2")
         }];
-        let draft = draft(&places, &partitions, Extent::Needed);
+        let draft = draft(&places, &partitions, Extent::Needed, usize::MAX);
         assert_eq!(outcome(&partitions, &draft), expected, "{odd}");
     }
 }
@@ -213,6 +213,6 @@ fn a_decommission_changes_a_move_that_would_keep_a_replica_on_its_broker() {
         origin: Some(ids(&[1, 2])),
         ..placed(&places, "13")
     }];
-    let draft = draft(&places, &partitions, Extent::Needed);
+    let draft = draft(&places, &partitions, Extent::Needed, usize::MAX);
     assert_eq!(outcome(&partitions, &draft), "23");
 }

@@ -24,7 +24,7 @@ fn on_three_brokers(sizes: &[i32]) -> Vec<Movable> {
 fn balance(places: &BTreeMap<BrokerId, Place>, partitions: &mut [Movable], step: usize) -> usize {
     let mut changes = 0;
     loop {
-        let moves = draft_first(places, partitions, Extent::Even, step).moves;
+        let moves = draft(places, partitions, Extent::Even, step).moves;
         if moves.is_empty() {
             return changes;
         }

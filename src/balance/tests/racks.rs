@@ -88,7 +88,7 @@ fn a_needed_move_waits_for_a_rack_that_is_only_down_and_for_space() {
             ..placed(&places, digits)
         };
         let partitions: Vec<_> = before.split(' ').map(of).collect();
-        let draft = draft(&places, &partitions, Extent::Needed);
+        let draft = draft(&places, &partitions, Extent::Needed, usize::MAX);
         assert_eq!(outcome(&partitions, &draft), expected, "{words}");
     }
 }
@@ -106,7 +106,7 @@ fn balancing_repairs_racks_if_every_broker_has_one_and_there_is_space() {
     ] {
         let places = brokers(words);
         let partitions = [placed(&places, "123")];
-        let draft = draft(&places, &partitions, extent);
+        let draft = draft(&places, &partitions, extent, usize::MAX);
         assert_eq!(outcome(&partitions, &draft), expected, "{words}");
     }
 }
@@ -115,7 +115,12 @@ fn balancing_repairs_racks_if_every_broker_has_one_and_there_is_space() {
 fn a_small_disk_gets_less_than_its_share() {
     let places = brokers("-90 -45");
     let partitions = vec![placed(&places, "1"); 10];
-    assert_eq!(draft(&places, &partitions, Extent::Even).moves.len(), 2);
+    assert_eq!(
+        draft(&places, &partitions, Extent::Even, usize::MAX)
+            .moves
+            .len(),
+        2
+    );
 }
 
 #[test]
@@ -136,7 +141,7 @@ fn healing_replaces_only_lost_replicas_and_the_most_urgent_first() {
         for one in &mut partitions {
             one.unusable.clone_from(&one.out_of_sync);
         }
-        let draft = heal(&places, &partitions, count_max);
+        let draft = heal(&places, &partitions, at_most(count_max));
         assert_eq!(outcome(&partitions, &draft), expected, "{words}");
     }
 }
@@ -172,7 +177,7 @@ fn an_urgent_repair_starts_unless_eight_of_a_similar_size_or_32_in_all_run() {
             running: running(sizes),
             urgent: [0, 2, 3].into(),
         };
-        let moves = heal_beside(&places, &partitions, repairs).moves;
+        let moves = heal(&places, &partitions, repairs).moves;
         let started: BTreeSet<_> = moves.iter().map(|it| it.bytes).collect();
         assert_eq!(Vec::from_iter(started), expected, "{sizes:?}");
     }

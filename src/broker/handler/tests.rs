@@ -26,6 +26,7 @@ use ottla_replica::{ReplicaMap, Replicas, worker};
 use ottla_security::Security;
 use ottla_security::principal::ANONYMOUS;
 use ottla_sim_disk::SimDisk;
+use ottla_telemetry::problems::Problems;
 use ottla_wire::error_code::ErrorCode;
 use tokio::task::LocalSet;
 
@@ -139,7 +140,7 @@ pub(crate) fn with_test_node<F: Future<Output = ()>>(
             counters: Arc::default(),
         };
         let replicas = Replicas::new(to_broker_id(1), map, dirs, settings, outbound);
-        let security = Security::start(&config, &publisher).unwrap();
+        let security = Security::start(&config, &publisher, &Problems::default()).unwrap();
         let broker = Arc::new(Broker::new(
             config,
             publisher.clone(),

@@ -12,6 +12,7 @@ use ottla_config::sasl::{Mechanism, PasswordLogin, TokenLogin};
 use ottla_config::security::Lookup;
 use ottla_config::tls::TlsConfig;
 use ottla_metadata::mirror::SourceSecret;
+use ottla_security::allowlist::Allowlist;
 
 use crate::credentials::{
     BOOTSTRAP_SERVERS, Credentials, password_mechanisms, properties_leaving, protocol,
@@ -44,7 +45,9 @@ pub(super) fn of_administrator(file: Option<&Path>, brokers: &[HostPort]) -> Res
     if mechanisms.any(|it| it == Some(Mechanism::OAuthBearer)) {
         return Credentials::of_file(path).security();
     }
-    Ok(Arc::new(login::security(&read(path)?).map_err(Error::msg)?))
+    Ok(Arc::new(
+        login::security(&read(path)?, Allowlist::default()).map_err(Error::msg)?,
+    ))
 }
 
 fn secret(properties: &BTreeMap<String, String>, references: &References) -> Result<SourceSecret> {

@@ -84,7 +84,13 @@ pub(super) async fn warn_of_undoing(
         return Ok(());
     }
     let places = layout.places(&BTreeSet::new())?;
-    let moves = draft(&places, &layout.movables_after(targets), Extent::Even).moves;
+    let moves = draft(
+        &places,
+        &layout.movables_after(targets),
+        Extent::Even,
+        usize::MAX,
+    )
+    .moves;
     if !moves.is_empty() {
         say(
             "warning: automatic balancing is on and this leaves the brokers uneven, so the controller \

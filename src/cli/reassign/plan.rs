@@ -178,13 +178,13 @@ pub(super) fn possible_targets(
 ) -> Result<(Vec<Target>, Vec<i32>)> {
     let mut places = layout.places(only)?;
     let movables = layout.movables(factor);
-    let mut planned = draft(&places, &movables, extent);
+    let mut planned = draft(&places, &movables, extent, usize::MAX);
     if planned.held.values().any(|it| *it == Hindrance::NoSpace) {
         // The check of this plan says how much space is missing, and --force can override it.
         for place in places.values_mut() {
             place.space = Space::default();
         }
-        planned = draft(&places, &movables, extent);
+        planned = draft(&places, &movables, extent, usize::MAX);
     }
     let mut awaited = BTreeSet::new();
     for (position, (topic, index)) in layout.partitions.keys().enumerate() {

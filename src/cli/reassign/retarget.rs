@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use ottla_balance::{Extent, Room, draft, heal};
+use ottla_balance::{Extent, Repairs, Room, draft, heal};
 
 use super::layout::{Layout, Located, broker_ids};
 use super::moves::{Name, without};
@@ -76,7 +76,10 @@ pub(super) fn targets(layout: &Layout, is_meant: impl Fn(&Name) -> bool) -> Resu
             dead.unusable.extend(targets);
         }
     }
-    let mut targets = targets_of(layout, &draft(&places, &off_leaving, Extent::Needed).moves);
+    let mut targets = targets_of(
+        layout,
+        &draft(&places, &off_leaving, Extent::Needed, usize::MAX).moves,
+    );
     targets.retain(|it| stuck.contains(&it.name()));
     for target in &targets {
         if let Some(now) = layout.partitions.get(&target.name()) {
@@ -85,9 +88,10 @@ pub(super) fn targets(layout: &Layout, is_meant: impl Fn(&Name) -> bool) -> Resu
             }
         }
     }
-    targets.extend(targets_of(
-        layout,
-        &heal(&places, &off_dead, usize::MAX).moves,
-    ));
+    let all = Repairs {
+        count_max: usize::MAX,
+        ..Repairs::default()
+    };
+    targets.extend(targets_of(layout, &heal(&places, &off_dead, all).moves));
     Ok(targets)
 }

@@ -196,7 +196,7 @@ impl Status {
                     .any(|id| offline.contains(id) || standing.leaving.contains(id)),
                 is_repair: sources.iter().any(|id| offline.contains(id)) && !sources.iter().any(|id| standing.leaving.contains(id)),
                 purpose: standing
-                    .purpose_beside(&ongoing.origin(), &ongoing.target(), offline)
+                    .purpose(&ongoing.origin(), &ongoing.target(), offline)
                     .unwrap_or_else(|| "chosen by hand, for even disk use, or to replace a replica that has returned".to_owned()),
                 replicas: ongoing.target(),
                 copied_bytes: copied.sum(),

@@ -45,7 +45,7 @@ fn underused_in(layout: &Layout) -> Result<Vec<Underused>> {
     };
     let open = places.iter().filter(|(_, place)| place.room == Room::Open);
     let before: Vec<_> = open.map(|(id, _)| (*id, count(&partitions, id))).collect();
-    for planned in draft(&places, &partitions, Extent::Even).moves {
+    for planned in draft(&places, &partitions, Extent::Even, usize::MAX).moves {
         if let Some(partition) = partitions.get_mut(planned.partition) {
             partition.replicas = planned.replicas;
         }

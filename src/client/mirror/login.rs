@@ -305,18 +305,8 @@ pub fn mechanism(name: &str) -> Result<Mechanism, String> {
     }
 }
 
-/// As [`References::secret`], without references and tokens.
-pub fn secret(tls: Option<TlsConfig>, logins: Vec<PasswordLogin>) -> Result<SourceSecret, String> {
-    References::default().secret(tls, logins, None)
-}
-
-/// As [`security_within`], where nothing is allowed.
-pub fn security(secret: &SourceSecret) -> Result<Security, String> {
-    security_within(secret, Allowlist::default())
-}
-
 /// How to connect with a secret. The empty secret stands for plaintext without a login.
-pub fn security_within(secret: &SourceSecret, allowlist: Allowlist) -> Result<Security, String> {
+pub fn security(secret: &SourceSecret, allowlist: Allowlist) -> Result<Security, String> {
     if secret.0.is_empty() {
         return Ok(Security::default());
     }
@@ -353,16 +343,29 @@ mod tests {
     fn a_stored_secret_gives_its_login() {
         let stored = r#"{"tls":null,"logins":[{"mechanism":"PLAIN","user":"u","text":"p"}]}"#;
         let stored = SourceSecret(stored.to_owned());
-        let Some(Login::Password(login)) = security(&stored).unwrap().login().cloned() else {
+        let Some(Login::Password(login)) = security(&stored, Allowlist::default())
+            .unwrap()
+            .login()
+            .cloned()
+        else {
             panic!("the secret has a password");
         };
         assert_eq!((login.user.as_str(), login.password.expose()), ("u", "p"));
-        assert_eq!(secret(None, vec![login]).unwrap(), stored);
+        assert_eq!(
+            References::default()
+                .secret(None, vec![login], None)
+                .unwrap(),
+            stored
+        );
     }
 
     #[test]
     fn the_error_about_a_malformed_secret_does_not_quote_it() {
-        let error = security(&SourceSecret(r#"{"logins":"hunter2"}"#.to_owned())).unwrap_err();
+        let error = security(
+            &SourceSecret(r#"{"logins":"hunter2"}"#.to_owned()),
+            Allowlist::default(),
+        )
+        .unwrap_err();
         assert!(!error.contains("hunter2"), "{error}");
     }
 }

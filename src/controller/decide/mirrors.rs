@@ -349,7 +349,7 @@ impl MirrorChangePlan<'_> {
             &self.image,
             &source.name,
             &old,
-            &source.settings_of_copy(&old, self.image.mirrors().is_standby(self.name)),
+            &source.settings_over(&old, self.image.mirrors().is_standby(self.name)),
         )
         .map_err(|error| topic_error(&source.name, error))?;
         self.add_and_apply_records(configs::config_diff_records(

@@ -11,7 +11,7 @@
 pub(crate) mod healing;
 pub(crate) mod situation;
 
-use ottla_balance::{Draft, Extent, Room, draft, draft_first, plan};
+use ottla_balance::{Draft, Extent, Room, draft, plan};
 use ottla_config::{Layers, StaticConfig, agreement, broker_keys};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::Vacancy;
@@ -117,7 +117,12 @@ impl<'a> Situation<'a> {
         if !image.leaving().any(|id| image.has_any_replica(id)) {
             return Draft::default();
         }
-        draft(&self.places(), &self.leaving_partitions(), Extent::Needed)
+        draft(
+            &self.places(),
+            &self.leaving_partitions(),
+            Extent::Needed,
+            usize::MAX,
+        )
     }
 
     /// All partitions, prepared so that only those of decommissions change.
@@ -179,7 +184,7 @@ impl<'a> Situation<'a> {
             Extent::EvenLoad
         };
         // A move that changes only the preferred leader copies no data, so it does not count.
-        self.moves_of(draft_first(
+        self.moves_of(draft(
             &self.places(),
             &self.movables(),
             extent,

@@ -130,7 +130,7 @@ impl CommandEffects {
                                 format!("{}-{index} moves from {from:?} to {to:?}", after.name());
                             let grows =
                                 || (to.len() > from.len()).then(|| "adds a replica".to_owned());
-                            let purpose = standing.purpose_beside(&from, &to, &unavailable(old));
+                            let purpose = standing.purpose(&from, &to, &unavailable(old));
                             found.moves.push((what, purpose.or_else(grows)));
                         }
                     }

@@ -53,11 +53,6 @@ impl Candidate {
     pub fn has_members(&self) -> bool {
         self.class == LagMetricsPriority::WithMembers
     }
-
-    /// Whether the group's last known activity, such as an offset commit, was at or after `time`.
-    pub fn was_active_since(&self, time: WallMillis) -> bool {
-        self.active_at.0.is_some_and(|active_at| active_at >= time)
-    }
 }
 
 /// A summary of one coordinator's groups, for the metrics.

@@ -254,7 +254,7 @@ impl SourceTopic {
             if local.is_some_and(|it| usize::try_from(count) != Ok(it.partition_count())) {
                 changes.push(format!("grow to {count} partitions"));
             }
-            self.settings_of_copy(&old, is_standby)
+            self.settings_over(&old, is_standby)
         };
         let keys: BTreeSet<_> = old
             .keys()

@@ -99,7 +99,7 @@ fn check(here: Here, source: &str, expected: &str, note: &str) {
             first_state: None,
         };
         assert_eq!(
-            topic.settings_of_copy(&own, here.is_standby),
+            topic.settings_over(&own, here.is_standby),
             expected,
             "{source}"
         );

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_platform::collect::CollectTree as _;
-use ottla_quorum::{roster_of, split_host_port};
+use ottla_quorum::split_host_port;
 use ottla_raft::Peer;
 use ottla_runtime::task;
 use ottla_storage::time::MonoMillis;
@@ -96,7 +96,7 @@ impl Claims {
 /// Resolves this node's own host name periodically, for its checkups. A node that is known by an IP
 /// address has no location.
 pub(super) async fn follow_own_location(checkups: Arc<Checkups>) {
-    let roster = roster_of(&checkups.carriers);
+    let roster = checkups.carriers.roster();
     let own = loop {
         match roster.own_address() {
             Some(own) => break own,
@@ -135,14 +135,21 @@ pub(super) fn delay_readiness(checkups: &Checkups) {
     let since = checkups.own_location.lock().as_ref().map(|it| it.since);
     if since.is_some_and(|it| clock::mono().since(it) < UNREADY_MAX) {
         let until = clock::mono().saturating_add(UNREADY_AFTER_BYPASS);
-        roster_of(&checkups.carriers).set_own_dns_record_stale_until(until);
+        checkups
+            .carriers
+            .roster()
+            .set_own_dns_record_stale_until(until);
     }
 }
 
 /// Keeps the cluster unhealthy while DNS delays this node's readiness. Two nodes with outdated
 /// names cannot find each other, so a rolling restart must not continue yet.
 pub(super) fn stale_name_problem(checkups: &Checkups) -> Option<Problem> {
-    if !roster_of(&checkups.carriers).is_own_dns_record_stale(clock::mono()) {
+    if !checkups
+        .carriers
+        .roster()
+        .is_own_dns_record_stale(clock::mono())
+    {
         return None;
     }
     let id = checkups.broker.id;

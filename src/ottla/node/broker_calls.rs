@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use ottla_quorum::{BrokerConnection, CallAnswer, ServeBrokers};
+use ottla_telemetry::problems::Problems;
 
 use crate::broker::apis::is_for_controller;
 use crate::broker::context::ConnectionContext;
@@ -257,11 +258,15 @@ mod tests {
         let settings = (config.storage.clone(), config.replica.lag_max);
         let map = Arc::new(ReplicaMap::default());
         let replicas = Arc::new(Replicas::new(OWN_ID, map, Vec::new(), settings, outbound));
-        let security = crate::security::Security::start(&config, &metadata).unwrap();
+        let security =
+            crate::security::Security::start(&config, &metadata, &Problems::default()).unwrap();
         let channel = ControllerChannel::new(
             service.clone(),
             quorum.clone(),
-            Box::new(Carriers::new(&config.peers, &security.to_quorum)),
+            Box::new(Carriers::new(
+                ottla_quorum::AddressRoster::new(None, &config.peers),
+                &security.to_quorum,
+            )),
             tokio::runtime::Handle::current(),
         );
         let admin = Admin::new("cluster".into(), controller, quorum, channel);

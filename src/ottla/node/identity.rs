@@ -11,6 +11,7 @@ use std::net::{TcpListener, ToSocketAddrs};
 use ottla_quorum::{JoinClient, split_host_port};
 use ottla_storage::fs::Fs;
 use ottla_storage::log_dir::LogDir;
+use ottla_telemetry::problems::Problems;
 
 use super::directories::Directories;
 use super::{StartError, StopChannel, hostname, names};
@@ -52,7 +53,7 @@ pub(super) fn complete_config(
         let id = if let Some(id) = stored_node_id(&config, fs) {
             id
         } else {
-            let security = Security::start(&config, &Publisher::default())?;
+            let security = Security::start(&config, &Publisher::default(), &Problems::default())?;
             let join_client = JoinClient::new(&config, None);
             let id = names::run_unless_stopped(
                 stop_channel,

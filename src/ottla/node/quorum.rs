@@ -10,9 +10,10 @@ use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ottla_quorum::Carriers;
 use ottla_quorum::{
-    AddressRoster, AdmissionStatus, BrokerDoor, JoinClient, MemberHandles, NodeRegistry,
-    QuorumConfig, QuorumHandle, QuorumMember, carriers_with_roster, start_with_join_support,
+    AddressRoster, AdmissionStatus, BrokerDoor, JoinClient, NodeRegistry, QuorumConfig,
+    QuorumHandle, QuorumMember,
 };
 use ottla_raft::members::Leaving;
 use ottla_raft::{Leadership, LogIndex, NodeId, Raft};
@@ -470,15 +471,15 @@ async fn start_member(
         controller: controller.clone(),
         replace_after,
     };
-    let carriers = carriers_with_roster(roster.clone(), &quorum.dialling);
-    let member = start_with_join_support(
+    let carriers = Carriers::new(roster.clone(), &quorum.dialling);
+    let member = QuorumMember::start(
         quorum,
         listener,
         machine,
         (roster, join_client, Some(registry)),
     )
     .await?;
-    let of_member = MemberHandles::of(&member);
+    let of_member = member.handles.clone();
     let relay_client = QuorumRelayClient {
         raft: member.raft.clone(),
         metadata: publisher.clone(),

@@ -43,12 +43,15 @@ impl TestBroker {
         change(&mut partition);
         let topic = Arc::from("t");
         let config = self.topic_config();
-        self.replicas.apply(vec![PartitionChange {
-            key: replica_key(),
-            topic: &topic,
-            partition: &partition,
-            config: &config,
-        }]);
+        self.replicas.apply(
+            vec![PartitionChange {
+                key: replica_key(),
+                topic: &topic,
+                partition: &partition,
+                config: &config,
+            }],
+            &ottla_metadata::MetadataImage::default(),
+        );
         self.run_io();
     }
 

@@ -94,12 +94,15 @@ impl TwoDiskBroker {
             is_handing_over: false,
         };
         let config = NodeConfig::load(&Sources::default()).unwrap();
-        self.replicas.apply(vec![PartitionChange {
-            key,
-            topic: &Arc::from("t"),
-            partition: &image,
-            config: &TopicConfig::resolve(&Layers::of_static(&config.values)),
-        }]);
+        self.replicas.apply(
+            vec![PartitionChange {
+                key,
+                topic: &Arc::from("t"),
+                partition: &image,
+                config: &TopicConfig::resolve(&Layers::of_static(&config.values)),
+            }],
+            &ottla_metadata::MetadataImage::default(),
+        );
         self.replicas.find(key.topic, key.partition).unwrap()
     }
 

@@ -85,12 +85,15 @@ impl TwoDiskBroker {
             is_handing_over: false,
         };
         let config = NodeConfig::load(&Sources::default()).unwrap();
-        self.replicas.apply(vec![PartitionChange {
-            key: replica_key(),
-            topic: &Arc::from("t"),
-            partition: &partition,
-            config: &TopicConfig::resolve(&Layers::of_static(&config.values)),
-        }]);
+        self.replicas.apply(
+            vec![PartitionChange {
+                key: replica_key(),
+                topic: &Arc::from("t"),
+                partition: &partition,
+                config: &TopicConfig::resolve(&Layers::of_static(&config.values)),
+            }],
+            &ottla_metadata::MetadataImage::default(),
+        );
         self.replicas
             .find(replica_key().topic, replica_key().partition)
             .unwrap()

@@ -11,6 +11,7 @@ use std::time::Duration;
 use ottla::config::Peer;
 use ottla::metadata::BrokerId;
 use ottla::net::{Listener, SocketOptions};
+use ottla::quorum::{AddressRoster, JoinClient};
 use ottla::quorum::{ClusterIdentity, QuorumConfig, QuorumLog, QuorumMember};
 use ottla::security::ClientSecurity;
 use ottla_raft::fs::StdFs;
@@ -132,8 +133,10 @@ impl Lab {
                     identity,
                     leaving: Box::new(Leaving::default),
                 };
+let roster = AddressRoster::new(Some(config.node), &config.peers);
+let joining = (roster, JoinClient::default(), None);
                 let member = tokio::select! {
-                    member = QuorumMember::start(config, Some(listener), machine) => member.unwrap(),
+                    member = QuorumMember::start(config, Some(listener), machine, joining) => member.unwrap(),
                     _ = &mut stopped => return,
                 };
                 start.send((member.raft.clone(), member.cluster)).unwrap();

@@ -186,7 +186,7 @@ impl World {
             !Rc::ptr_eq(&image, &self.cluster.borrow().view.image),
             "sweep by a stale image",
         );
-        let swept = sweep::sweep_by(
+        let swept = sweep::sweep(
             &bucket,
             &image,
             &sweep::Order {

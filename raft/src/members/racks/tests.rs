@@ -41,7 +41,7 @@ fn voters_at_rest(layout: &str, moves_votes: bool) -> String {
         .map(|id| reachable_node_with_disk(id.into(), id))
         .collect();
     for _ in 0..10 {
-        match seating.next_step_with(&metrics, &seen, &spreading) {
+        match seating.next_step(&metrics, &seen, &spreading) {
             None => return metrics.voters.keys().map(ToString::to_string).collect(),
             Some(Step::Transfer(to)) => metrics.node = to,
             Some(Step::Promise { from, to }) => {

@@ -87,7 +87,7 @@ impl ClusterWithOperator {
             }
             let mut spreading = Spreading::default();
             spreading.moves_votes = true;
-            match seating.next_step_with(&metrics, &seen, &spreading) {
+            match seating.next_step(&metrics, &seen, &spreading) {
                 Some(Step::Change(change)) => {
                     let event =
                         self.check_and_classify_membership_change(&change, &metrics, &seating);

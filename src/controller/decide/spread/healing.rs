@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ottla_balance::{Draft, Flaw, Hindrance, Repairs, Room, heal_beside};
+use ottla_balance::{Draft, Flaw, Hindrance, Repairs, Room, heal};
 use ottla_metadata::{BrokerId, PartitionImage};
 
 use super::CONCURRENT_MOVES_MAX;
@@ -131,7 +131,7 @@ impl<'a> Situation<'a> {
                 partition.unusable.push(*broker);
             }
         }
-        heal_beside(&places, &partitions, repairs)
+        heal(&places, &partitions, repairs)
     }
 
     /// Ends the moves of healthy replicas to a lost broker or a full disk, which would hold up

@@ -22,7 +22,7 @@ fn movables(zoned: &mut Zoned) -> Vec<Movable> {
 fn planned(zoned: &mut Zoned, mut partitions: Vec<Movable>) -> Vec<Movable> {
     let survey = zoned.survey();
     let situation = Situation::new(&zoned.world.settings.fixed, &zoned.world.image, &survey);
-    for one in draft(&situation.places(), &partitions, Extent::Even).moves {
+    for one in draft(&situation.places(), &partitions, Extent::Even, usize::MAX).moves {
         partitions[one.partition].replicas = one.replicas;
     }
     partitions

@@ -109,7 +109,7 @@ impl Zoned {
         let mut leader = node(self.running().into_iter().find(can_lead).unwrap());
         for _ in 0..20 {
             let (metrics, seating) = self.quorum(leader);
-            match seating.next_step_with(&metrics, &[], &spreading) {
+            match seating.next_step(&metrics, &[], &spreading) {
                 None => return,
                 Some(Step::Transfer(to)) => leader = to,
                 Some(Step::Change(Change::Voters(after) | Change::FewerVotes(after))) => {
@@ -207,7 +207,7 @@ impl Zoned {
             spread::situation::Situation::new(&self.world.settings.fixed, &image, &survey);
         let partitions: Vec<_> = situation.movables();
         assert_eq!(
-            draft(&situation.places(), &partitions, Extent::Even).moves,
+            draft(&situation.places(), &partitions, Extent::Even, usize::MAX).moves,
             []
         );
         let count = self.voters.len();

@@ -6,6 +6,7 @@ use ottla_client::offline::recovery::RecoveryRequest;
 use ottla_platform::collect::CollectTree as _;
 use ottla_quorum::{ProbeResult, broker_id, probe_addresses};
 use ottla_raft::Remains;
+use ottla_telemetry::problems::Problems;
 use uuid::Uuid;
 
 use super::disks::StoppedNode;
@@ -20,7 +21,7 @@ fn probe(
     config: &NodeConfig,
     addresses: Vec<String>,
 ) -> Result<Vec<(String, ProbeResult)>, StartError> {
-    let security = Security::start(config, &Publisher::default())?;
+    let security = Security::start(config, &Publisher::default(), &Problems::default())?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
