@@ -31,26 +31,43 @@ pub fn wait(fixed: &StaticConfig, image: &MetadataImage) -> Option<Duration> {
     value.parse().ok().map(Duration::from_millis)
 }
 
-/// The lowest rate at which an active broker copies the backlog of repairs, in bytes per second. With
-/// automatic balancing, the leaders' throttle covers the repairs too.
+/// The settings of one broker that limit how fast it copies the backlog of repairs.
+#[derive(Clone, Copy, Debug)]
+pub struct Throttles {
+    pub leader_rate: Option<u64>,
+    pub follower_rate: Option<u64>,
+    /// With automatic balancing, the leaders' throttle covers the repairs too.
+    pub is_balancing: bool,
+}
+
+impl Throttles {
+    /// The limit in bytes per second.
+    pub fn repair_rate(self) -> u64 {
+        let fetched = self.follower_rate.unwrap_or(RATE_DEFAULT);
+        let sent = self.leader_rate.filter(|_| self.is_balancing);
+        sent.map_or(fetched, |sent| sent.min(fetched))
+    }
+}
+
+/// The lowest rate at which an active broker copies the backlog of repairs, in bytes per second.
 pub fn lowest_rate(fixed: &StaticConfig, image: &MetadataImage) -> u64 {
     let active = image.brokers().iter().filter(|it| it.is_active());
-    let rates = active.map(|broker| {
+    let throttles = active.map(|broker| {
         let layers = Layers {
             broker: image.broker_overrides(broker.id),
             cluster: image.cluster_overrides(),
             ..Layers::of_static(fixed)
         };
         let rate = |key| crate::live::rate(&Typed(layers), key);
-        let fetched =
-            rate(broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE).unwrap_or(RATE_DEFAULT);
-        let covers_all = layers
-            .broker_value(broker_keys::BALANCE_ENABLE)
-            .0
-            .as_deref()
-            == Some("true");
-        let sent = rate(broker_keys::LEADER_REPLICATION_THROTTLED_RATE).filter(|_| covers_all);
-        sent.map_or(fetched, |sent| sent.min(fetched))
+        let (balancing, _) = layers.broker_value(broker_keys::BALANCE_ENABLE);
+        Throttles {
+            leader_rate: rate(broker_keys::LEADER_REPLICATION_THROTTLED_RATE),
+            follower_rate: rate(broker_keys::FOLLOWER_REPLICATION_THROTTLED_RATE),
+            is_balancing: balancing.as_deref() == Some("true"),
+        }
     });
-    rates.min().unwrap_or(RATE_DEFAULT)
+    throttles
+        .map(Throttles::repair_rate)
+        .min()
+        .unwrap_or(RATE_DEFAULT)
 }

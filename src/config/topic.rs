@@ -1,7 +1,9 @@
 //! The configuration of one topic as the code uses it: typed, with every default filled in.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
+use ottla_metadata::PartitionImage;
 use ottla_metadata::feature::{Feature, LevelTooLow};
 use ottla_metadata::remote::BACKUP_EXCLUDE;
 
@@ -247,11 +249,22 @@ impl MinInsyncReplicas {
         }
     }
 
-    /// Whether the partition has too few in-sync replicas for a write with `acks=all`. A replica that
-    /// a move is adding does not raise the minimum, but counts once it is in sync.
-    pub fn is_missed_by(self, partition: &ottla_metadata::PartitionImage) -> bool {
-        let settled = partition.settled_count();
-        partition.isr.len() < self.of(settled).min(settled)
+    /// The size that the ISR must have for a write with `acks=all`, if the partition has this many
+    /// replicas apart from those that a move is adding. It is never more than those.
+    pub fn required_of(self, settled: usize) -> usize {
+        self.of(settled).min(settled)
+    }
+
+    /// Compares the partition's ISR with its required size. A replica that a move is adding does not
+    /// raise the minimum, but counts once it is in sync.
+    pub fn compare_isr(self, partition: &PartitionImage) -> Ordering {
+        let required = self.required_of(partition.settled_count());
+        partition.isr.len().cmp(&required)
+    }
+
+    /// Whether the partition has too few in-sync replicas for a write with `acks=all`.
+    pub fn is_missed_by(self, partition: &PartitionImage) -> bool {
+        self.compare_isr(partition).is_lt()
     }
 }
 

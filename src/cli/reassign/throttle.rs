@@ -189,7 +189,7 @@ pub(crate) async fn ends_by_itself(client: &mut Client) -> Result<bool> {
 pub(super) async fn rate(client: &mut Client) -> Result<Option<u64>> {
     let brokers = client.cluster().await?.brokers;
     let brokers: Vec<_> = brokers.iter().map(|one| one.id.to_string()).collect();
-    Ok(limits(client, &brokers, &RATES).await?.into_iter().min())
+    Ok(limits(client, &brokers, &RATES).await?.into_values().min())
 }
 
 /// The lowest rate at which a live broker copies the backlog of repairs, or `None` if healing is off.
@@ -204,21 +204,39 @@ pub(super) async fn healing_rate(client: &mut Client, is_balancing: bool) -> Res
         return Ok(None);
     }
     let [leader, follower, _] = RATES;
-    let mut rates = limits(client, &live, &[follower]).await?;
-    rates.resize(live.len(), healing::RATE_DEFAULT);
-    // With automatic balancing, the leaders' throttle covers the repairs too.
-    if is_balancing {
-        rates.extend(limits(client, &live, &[leader]).await?);
-    }
-    Ok(rates.into_iter().min())
+    let follower_rates = limits(client, &live, &[follower]).await?;
+    let leader_rates = if is_balancing {
+        limits(client, &live, &[leader]).await?
+    } else {
+        BTreeMap::new()
+    };
+    let throttles = live.iter().map(|broker| healing::Throttles {
+        leader_rate: leader_rates.get(broker).copied(),
+        follower_rate: follower_rates.get(broker).copied(),
+        is_balancing,
+    });
+    Ok(throttles.map(healing::Throttles::repair_rate).min())
 }
 
-/// The limits that these brokers have in these settings.
-async fn limits(client: &mut Client, brokers: &[String], keys: &[&str]) -> Result<Vec<u64>> {
-    let found = configs::described(client, Kind::Broker, brokers, keys).await?;
-    let rates = found.iter().filter_map(|(_, value)| value.parse().ok());
-    // The maximum value means no limit.
-    Ok(rates.filter(|rate| *rate < i64::MAX as u64).collect())
+/// The lowest limit that each of these brokers has in these settings, if it has one.
+async fn limits(
+    client: &mut Client,
+    brokers: &[String],
+    keys: &[&str],
+) -> Result<BTreeMap<String, u64>> {
+    let mut limits = BTreeMap::new();
+    for (broker, value) in configs::described(client, Kind::Broker, brokers, keys).await? {
+        // The maximum value means no limit.
+        if let Some(rate) = value
+            .parse::<u64>()
+            .ok()
+            .filter(|rate| *rate < i64::MAX as u64)
+        {
+            let lowest = limits.entry(broker).or_insert(rate);
+            *lowest = rate.min(*lowest);
+        }
+    }
+    Ok(limits)
 }
 
 /// Whether a broker, which may have left the cluster, has a rate.

@@ -631,7 +631,7 @@ impl<'a> PartitionUpdate<'a> {
         // This applies only if the new ISR is at least as large as the old ISR, and meets
         // `min.insync.replicas`.
         let before = self.isr.iter().filter(|id| !self.adding.contains(id));
-        let minimum = self.min_insync_replicas.of(target.len()).min(target.len());
+        let minimum = self.min_insync_replicas.required_of(target.len());
         let has_enough = target_isr.len() >= before.count().max(minimum);
         let is_excused = |id: &BrokerId| has_enough && !self.adding.contains(id);
         let is_ready =
@@ -654,7 +654,7 @@ impl<'a> PartitionUpdate<'a> {
     /// the new list and the new ISR from the same record.
     fn min_isr(&self) -> usize {
         let settled = self.replicas.len() - self.adding.len();
-        self.min_insync_replicas.of(settled).min(settled)
+        self.min_insync_replicas.required_of(settled)
     }
 
     /// Updates the eligible leader replicas (ELR, KIP-966). While the ISR is below its minimum,

@@ -22,11 +22,7 @@ struct Partition<'a> {
 
 impl Partition<'_> {
     fn against_minimum(&self) -> Ordering {
-        let settled = self.state.settled_count();
-        self.state
-            .isr
-            .len()
-            .cmp(&self.minimum.of(settled).min(settled))
+        self.minimum.compare_isr(self.state)
     }
 
     /// Calls `each` with every follower and the records that it lacks, if this broker leads.
