@@ -1,5 +1,4 @@
-//! Fault harness: disks that lose what was not synced, a launcher of real processes, histories and
-//! their checkers.
+//! Fault harness: disks that lose what was not synced, simulators, histories and their checkers.
 //!
 //! The public items of this crate exist for ottla's own tests and for the `ottla-fault` binary.
 
@@ -8,7 +7,6 @@ mod decisions;
 pub mod fault;
 mod frames;
 pub mod history;
-pub mod launch;
 pub mod load;
 pub mod log;
 pub mod lossy;

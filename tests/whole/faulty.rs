@@ -13,7 +13,7 @@ use std::thread::park_timeout;
 use std::time::Duration;
 
 use ottla::wire::error_code::ErrorCode;
-use ottla_jepsen::launch::NodeProcess;
+use ottla_launch::NodeProcess;
 use serde_json::json;
 
 use crate::lab::records::{batch, consume, produce};

@@ -22,7 +22,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use ottla::testing::{Builder, Cluster, port};
-use ottla_jepsen::launch::{NodeCommand, NodeProcess};
+use ottla_launch::{NodeCommand, NodeProcess};
 use tempfile::TempDir;
 
 use client::Client;

@@ -8,7 +8,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use ottla_jepsen::launch::{NodeCommand, NodeProcess};
+use ottla_launch::{NodeCommand, NodeProcess};
 
 use crate::lab::run::{Done, command, finish};
 use crate::lab::{Lab, OTTLA, assert_says, free_addresses};

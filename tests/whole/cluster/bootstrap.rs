@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla::clock::mono;
 use ottla::wire::error_code::ErrorCode;
-use ottla_jepsen::launch::NodeCommand;
+use ottla_launch::NodeCommand;
 use rustix::process::Signal;
 
 use crate::lab::problems::Health as _;

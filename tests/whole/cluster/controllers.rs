@@ -3,7 +3,7 @@
 
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::elect_leaders::ElectLeadersRequest;
-use ottla_jepsen::launch::NodeCommand;
+use ottla_launch::NodeCommand;
 use serde_json::{Value, json};
 
 use crate::lab::http::{http_address, shows};

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ottla_jepsen::launch::NodeCommand;
+use ottla_launch::NodeCommand;
 
 use crate::lab::problems::Health as _;
 use crate::lab::run::ottla;

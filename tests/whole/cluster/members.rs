@@ -1,7 +1,7 @@
 //! Nodes that join a running cluster, voters that are replaced, and former members without
 //! `--peers`.
 
-use ottla_jepsen::launch::{NodeCommand, NodeProcess};
+use ottla_launch::{NodeCommand, NodeProcess};
 
 use crate::lab::{Lab, PATIENCE, at, named, until};
 

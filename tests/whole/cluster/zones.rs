@@ -3,7 +3,7 @@
 //! Healing copies nothing to a disk that is more than 80 % full, so these tests need a temporary
 //! directory with more room than that.
 
-use ottla_jepsen::launch::NodeProcess;
+use ottla_launch::NodeProcess;
 use serde_json::{Value, json};
 
 use crate::lab::http::{http_address, shows};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla::wire::messages::metadata::MetadataRequest;
-use ottla_jepsen::launch::NodeProcess;
+use ottla_launch::NodeProcess;
 use rustix::process::Signal;
 use serde_json::Value;
 

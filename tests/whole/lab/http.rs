@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 
 use base64::Engine as _;
-use ottla_jepsen::launch::NodeProcess;
+use ottla_launch::NodeProcess;
 
 use super::assert_says;
 use super::client::Transport;

@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use ottla::clock::mono;
-use ottla_jepsen::launch::NodeProcess;
+use ottla_launch::NodeProcess;
 
 /// Far above what anything here takes: only a hang meets it.
 pub(crate) const PATIENCE: Duration = Duration::from_mins(1);

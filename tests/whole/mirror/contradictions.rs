@@ -1,7 +1,7 @@
 //! X8: once the source has contradicted the copy, neither records nor rights follow it until an
 //! operator decides.
 
-use ottla_jepsen::launch::NodeCommand;
+use ottla_launch::NodeCommand;
 
 use super::{
     allows, assert_has, await_partition, await_records, create, guarded, read, run_all, status,

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use ottla::node::Disks;
-use ottla_jepsen::disk::SimDisk;
+use ottla_sim_disk::SimDisk;
 
 use crate::lab::client::Client;
 use crate::lab::records::{batch, create_topic, produce};

@@ -7,7 +7,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use ottla::wire::error_code::ErrorCode;
-use ottla_jepsen::launch::NodeCommand;
+use ottla_launch::NodeCommand;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
 use super::refused_starts::{assert_refused, start};

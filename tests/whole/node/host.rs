@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
-use ottla_jepsen::launch::NodeCommand;
+use ottla_launch::NodeCommand;
 use rustix::process::Signal;
 
 use crate::lab::run::{run_against, signal};

@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 
-use ottla_jepsen::launch::NodeCommand;
+use ottla_launch::NodeCommand;
 
 use crate::lab::http::{exchange, http_address, http_socket, shows};
 use crate::lab::{Lab, OTTLA, PATIENCE};

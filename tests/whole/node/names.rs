@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla_jepsen::launch::NodeCommand;
+use ottla_launch::NodeCommand;
 
 use crate::lab::OTTLA;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ottla::config::{NodeConfig, Sources};
 use ottla::node::{Disks, Node};
-use ottla_jepsen::disk::SimDisk;
+use ottla_sim_disk::SimDisk;
 
 use crate::lab::problems::Health as _;
 use crate::lab::records::{batch, produce};

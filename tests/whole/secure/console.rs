@@ -1,7 +1,7 @@
 //! Who may do what through the console's API. The proofs in `tests/proofs/console` try the pages in
 //! a browser.
 
-use ottla_jepsen::launch::NodeProcess;
+use ottla_launch::NodeProcess;
 use serde_json::{Value, json};
 
 use super::secured;

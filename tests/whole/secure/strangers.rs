@@ -16,7 +16,7 @@ use ottla::wire::messages::describe_cluster::DescribeClusterRequest;
 use ottla::wire::messages::transfer_quorum::TransferQuorumRequest;
 
 use ottla::wire::private::{PrivateApi, PrivateRequest};
-use ottla_jepsen::launch::NodeProcess;
+use ottla_launch::NodeProcess;
 
 use super::sasl::{SCRAM, create_user, handshake, is_served, log_in, logged_in, user};
 use super::{generated_request, listen, secured};
