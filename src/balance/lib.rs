@@ -137,7 +137,6 @@ pub enum Hindrance {
 
 /// The moves that are possible, in the order of the partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Draft {
     /// The moves.
     pub moves: Vec<Move>,
@@ -217,7 +216,6 @@ pub fn flaws_against_balancing(
 
 /// The repairs that run, and the partitions that cannot wait for them.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Repairs {
     /// How many repairs may usually run at a time.
     pub count_max: usize,

@@ -70,7 +70,6 @@ impl Members {
 
 /// What does not work after a loss, including what has stopped already.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Outage {
     /// The node or rack that is lost.
     pub loss: Loss,

@@ -16,7 +16,6 @@ const ANSWER_BYTES_MAX: u64 = 64 * 1024;
 
 /// The node's answer.
 #[derive(Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct OwnNode {
     /// Whether `/readyz` would succeed.
     pub is_ready: bool,

@@ -22,7 +22,6 @@ pub const SWEEP_DRY_RUN: &str = "sweep-dry-run";
 /// The actions that have arguments. `ManageRemote` carries them as JSON.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Action {
     Pin {
         backup: i64,

@@ -48,7 +48,6 @@ pub trait Supply: Send + Sync {
 
 /// Why a [`Supply`] has no credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Shortage {
     /// The server that issues them does not answer now.
     #[error("{0}")]

@@ -342,7 +342,6 @@ pub fn keeps_more(name: &str, value: &str, other: &str) -> bool {
 
 /// A setting on which the nodes differ.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Difference<'a> {
     pub name: &'static str,
     /// The nodes that have each value. The rarest value comes first.

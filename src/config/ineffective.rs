@@ -26,7 +26,6 @@ const LAUNCHER_WORDS: [&str; 9] = [
 
 /// A setting or a variable that has no effect.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Ineffective {
     /// The key or the variable.
     pub name: String,

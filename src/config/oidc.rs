@@ -30,7 +30,6 @@ const REQUIRED: [&ConfigKey; 5] = [
 
 /// The identity provider, and this cluster's registration there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ProviderConfig {
     pub issuer: String,
     pub client_id: String,

@@ -84,7 +84,6 @@ pub enum AnonymousAccess {
 
 /// The settings that a node reads at its start.
 #[derive(Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RegistryConfig {
     /// The listener that serves only the registry.
     pub listener: Option<HttpConfig>,

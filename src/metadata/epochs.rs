@@ -102,7 +102,6 @@ pub fn beginning_in(leader_epoch: i32, mut records: Vec<Record>) -> Vec<Record> 
 
 /// Why the leader epochs of a topic cannot be raised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RaiseError {
     /// A partition has had no leader since an import, a restore or a quorum recovery. Its leader
     /// epoch must not change, because `PartitionImage::awaits_survivors` recognises this state by

@@ -23,7 +23,6 @@ macro_rules! features {
         /// A capability that the cluster may use only once `ottla.version` has reached a certain
         /// level.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Feature {
             $($(#[$doc])* $feature,)*
         }

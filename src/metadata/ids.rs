@@ -212,7 +212,6 @@ pub const DIRECTORY_DAMAGED: DirectoryId = DirectoryId::new(Uuid::from_u128(64))
 
 /// The meaning of the directory id that the metadata stores for a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Location {
     /// The id names the data directory that holds the replica.
     Directory,

@@ -19,7 +19,6 @@ use ottla_storage::{LeaderEpoch, Offset};
 
 /// A replica's log, together with the flags that affect its rank.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "the flags are independent facts"

@@ -4,7 +4,6 @@ use serde_json::{Value, json};
 
 /// The `error_code` of an answer. Its first three digits are the HTTP status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Code {
     BadRequest = 400,
     NoRoute = 404,

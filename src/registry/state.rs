@@ -91,7 +91,6 @@ impl Version {
 
 /// What the metrics and the health check show of the registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Summary {
     pub subjects: usize,
     pub versions: usize,

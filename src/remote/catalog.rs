@@ -24,7 +24,6 @@ const SKEW_MAX: u64 = 60_000;
 
 /// One backup.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Entry {
     /// The backup's moment, in milliseconds since the Unix epoch.
     pub id: i64,
@@ -157,7 +156,6 @@ impl Retention {
 
 /// The backups that are older than their retention.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Expiry {
     pub expired: BTreeSet<i64>,
     /// The backups that are kept despite their age, each with the reason.

@@ -35,7 +35,6 @@ const TEXT_CHARS_MAX: usize = 1500;
 /// How urgent a problem is. The most urgent one sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Severity {
     /// The cluster is not healthy, and a rolling restart must wait.
     Error,
@@ -58,7 +57,6 @@ impl Severity {
 
 /// Something that needs an operator's attention.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Problem {
     /// The name of a [`Code`]. A newer node may send one that this release does not know.
     pub code: String,
@@ -146,7 +144,6 @@ impl Problem {
 
 /// Says why a list may lack some problems.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct NotChecked {
     pub node: Option<i32>,
     pub reason: String,
@@ -157,7 +154,6 @@ pub struct NotChecked {
 
 /// The problems of a node or a cluster at one moment.
 #[derive(Clone, Debug, Default, Serialize)]
-#[non_exhaustive]
 pub struct Listing {
     pub problems: Vec<Problem>,
     pub not_checked: Vec<NotChecked>,

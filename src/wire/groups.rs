@@ -54,7 +54,6 @@ fn read_names(reader: &mut Reader<'_>) -> Result<Vec<String>, DecodeError> {
 
 /// A `CallRegistry` request with the tagged field that version 1 adds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RegistryCall<'a> {
     pub request: CallRegistryRequest<'a>,
     /// The groups of the request's principal.

@@ -9,7 +9,6 @@ use crate::types::NodeId;
 
 /// What the leader needs besides the [`Seating`] to spread the votes over racks.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Spreading {
     /// Whether the leader may take the vote of a healthy voter.
     pub moves_votes: bool,

@@ -18,7 +18,6 @@ use crate::remote::Answer;
 /// The answer is `None` if the source has no matching records, for example because its log has
 /// diverged from the local log. If the answer is an error, it remains unknown whether the source
 /// has the records.
-#[non_exhaustive]
 pub struct Loan {
     pub key: ReplicaKey,
     pub hole: Range<Offset>,

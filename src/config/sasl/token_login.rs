@@ -14,7 +14,6 @@ const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 const TOKEN: &str = "sasl.oauthbearer.token";
 
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct TokenLogin {
     pub origin: TokenOrigin,
     /// The SASL extensions of KIP-342.

@@ -6,7 +6,6 @@ use ottla_metadata::{BrokerEpoch, BrokerId, ImageVersion, Overrides};
 /// A result of the health checks that nodes run on each other, submitted as a controller command.
 /// The command returns nothing. Its effect is visible only in the cluster's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Checkup {
     /// The broker has stopped answering health checks. A majority of the nodes reports this, and no
     /// node reports otherwise.

@@ -57,7 +57,6 @@ impl Candidate {
 
 /// A summary of one coordinator's groups, for the metrics.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Census {
     /// The number of groups in each state.
     pub states: BTreeMap<&'static str, usize>,

@@ -38,7 +38,6 @@ pub struct Span {
 /// group's offsets were last reset. The coordinator stores the counts only if the feature level is
 /// at least 17.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Tally {
     /// The number of deliveries that followed a failed delivery.
     pub redelivered: i64,

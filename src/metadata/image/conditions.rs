@@ -22,7 +22,6 @@ pub(super) const MIN_INSYNC_REPLICAS_KEY: &str = "min.insync.replicas";
 /// A health problem of a broker. The controller keeps such a broker out of leaderships and ISRs
 /// where that is safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Ailment {
     /// The broker responds or flushes far more slowly than the others.
     Slow,
@@ -36,7 +35,6 @@ pub enum Ailment {
 /// A fact that the controller has recorded about a node, a topic or a replication throttle. Added
 /// in metadata format version 14.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Condition {
     /// A node's startup values for the settings that should be equal on all nodes.
     Settings {

@@ -93,7 +93,6 @@ pub struct Revocation {
 
 /// What a sign-in or a renewal yields.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Grant {
     pub token: Secret,
     pub identity: Identity,

@@ -19,7 +19,6 @@ const SCARCE_DIVISOR: u64 = 8;
 
 /// What a client can make a node keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Kind {
     Connections,
     ProducerIds,
@@ -90,7 +89,6 @@ impl Kind {
 
 /// A resource that several kinds of state share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Pool {
     /// Measured in file descriptors.
     Descriptors,

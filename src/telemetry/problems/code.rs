@@ -12,7 +12,6 @@ macro_rules! codes {
     ($($severity:ident { $($(#[$meaning:meta])* $variant:ident $name:literal $cure:literal;)* })*) => {
         /// The kind of a problem.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum Code {
             $($($(#[$meaning])* $variant,)*)*
         }
