@@ -27,13 +27,12 @@ use ottla_wire::own_client::is_own_client;
 use ottla_wire::reader::{DecodeError, Reader};
 use ottla_wire::writer::Writer;
 
-use super::Broker;
 use super::admin::ControllerCallError;
 use super::core::Core;
 use super::fetch_session::LastFetchCache;
 use super::quota::{Allowance, is_exempt_from_quotas};
-use super::read_only;
 use super::reply::{CloseReason, FileSlice, Holding, Reply, Response};
+use super::{Broker, read_only};
 
 /// How long a request without a timeout field waits for the controller. It equals Kafka's default
 /// `request.timeout.ms`.

@@ -28,16 +28,14 @@ use ottla_wire::messages::{self, Request};
 use ottla_wire::private;
 use ottla_wire::reader::Reader;
 
-use super::Broker;
 use super::apis::{is_for_controller, is_served_on_quorum_listener};
-use super::audit;
 use super::context::{Body, ConnectionContext, Context};
 use super::core::Core;
-use super::handler;
 use super::long_requests::LongRequestPool;
 use super::metrics::RequestKind;
 use super::quota::{QuotaMeter, count_as_f64, is_exempt_from_quotas};
 use super::reply::{CloseReason, Holding, Reply, Served, Service};
+use super::{Broker, audit, handler};
 
 /// Serves the requests of one connection.
 #[derive(Debug)]

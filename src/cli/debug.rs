@@ -14,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use ottla_client::message;
 use ottla_config::DEFAULT_HTTP;
 use ottla_telemetry::clock;
 
@@ -21,7 +22,7 @@ use self::http::{Site, Url};
 use super::credentials::Credentials;
 use super::output::{Stdout, classify};
 use super::profile::Profile;
-use super::{Server, message, say, value};
+use super::{Server, say, value};
 
 /// The files of the archive other than the dumps, each with the page that it comes from.
 const PAGES: [(&str, &str); 3] = [

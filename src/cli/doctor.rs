@@ -14,7 +14,7 @@ mod visit;
 use std::sync::Arc;
 
 use anyhow::Result;
-use ottla_client::{Client, Cluster, HostPort, Metadata, Security, Topics, if_denied};
+use ottla_client::{Client, Cluster, HostPort, Metadata, Security, Topics, if_denied, message};
 use ottla_platform::shell::command_for;
 use ottla_telemetry::listing::listed;
 use tokio::task::JoinSet;
@@ -23,12 +23,11 @@ use self::advice::Setup;
 use self::report::{Check, Diagnosis, Notes};
 use self::visit::Visit;
 use crate::cluster::{self, Unhealthy};
-use crate::group;
 use crate::output::print;
 use crate::problems::Reported;
 use crate::remote::{calls, problems};
 use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
-use crate::{Reporting, access, message, reassign};
+use crate::{Reporting, access, group, reassign};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {

@@ -6,12 +6,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use clap::FromArgMatches as _;
-use ottla_client::{ClientError, Relay, if_denied};
+use ottla_client::{ClientError, Relay, if_denied, message};
+use ottla_encoding::registry::Refusal;
 use ottla_wire::error_code::ErrorCode;
 
 use super::consequences::Consequence;
-use super::registry::Refusal;
-use super::{Cli, Denied, message};
+use super::{Cli, Denied};
 
 /// Messages beyond this number are dropped.
 const MESSAGES_MAX: usize = 100;
@@ -120,12 +120,6 @@ pub fn with_outside_registry(
 
 pub(super) fn outside_registry() -> Option<String> {
     OUTSIDE_REGISTRY.try_with(Clone::clone).ok()?
-}
-
-/// Whether the console's user must not see a subject. An outside registry cannot decide that,
-/// because it gets the operator's login.
-pub(super) fn hides_subject(subject: &str) -> bool {
-    outside_registry().is_some() && relay().is_some_and(|it| !it.may_describe_subject(subject))
 }
 
 pub(super) fn is_inside_node() -> bool {

@@ -18,12 +18,14 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use ottla_storage::partition_metadata;
-use ottla_storage::{Offset, checkpoint, clean_shutdown, journal, meta_properties};
+use ottla_client::message;
+use ottla_storage::{
+    Offset, checkpoint, clean_shutdown, journal, meta_properties, partition_metadata,
+};
 
 use self::sink::Sink;
 use super::output::OutputFormat;
-use super::{block_on, message, say};
+use super::{block_on, say};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

@@ -23,10 +23,12 @@ use self::console::{CallError, Grant, Listener, Responsive, find_responsive};
 pub(crate) use self::console::{Console, ConsoleUrl, Trust};
 use self::known::Known;
 pub(crate) use self::saved::SavedLogin;
+use ottla_client::message;
+
 use crate::dry_run::DryRun;
 use crate::output::{OutputFormat, Stdout, classify, joined, printable};
 use crate::profile::{self, LOGIN, Profile, Store};
-use crate::{block_on, credentials, message, say};
+use crate::{block_on, credentials, say};
 
 /// The settings of a profile that has another kind of login.
 const OTHER_LOGINS: [&str; 3] = ["user", "token-file", "command-config"];

@@ -15,9 +15,11 @@ use anyhow::Result;
 
 pub(crate) use self::config::{LEVELS, MODES};
 pub(crate) use self::file::read_file;
+use ottla_encoding::registry::Registry;
+
 use crate::Reporting;
 use crate::output::{Report, print};
-use crate::registry::{Location, Registry};
+use crate::registry_location::Location;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

@@ -9,7 +9,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use ottla_client::{Client, ClientError, Link, Topics, told};
+use ottla_client::{Client, ClientError, Link, Topics, message, told};
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::activity::{ACTIVITY_RESOURCE, ClientRow, GroupRow, LagRow, LogRow, Section};
 use ottla_telemetry::clients::ClientInstance;
@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
 use super::output::{CLEAR, OutputFormat, Report as _, Stdout, classify, print, printable};
-use super::{Reporting, message, say, value};
+use super::{Reporting, say, value};
 
 /// The sections that are shown by default.
 const OVERVIEW: [Section; 4] = [

@@ -5,9 +5,9 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_client::message;
 use ottla_telemetry::clock;
 
-use crate::message;
 use crate::output::{CLEAR, OutputFormat, Report, Stdout, classify, printable};
 use crate::value::rfc3339;
 

@@ -1,8 +1,7 @@
 //! What can go wrong between a command and a broker, each with the way out.
 
-use std::fmt;
-use std::io;
 use std::time::Duration;
+use std::{fmt, io};
 
 use ottla_security::tls;
 use ottla_wire::api::ApiKey;

@@ -28,6 +28,7 @@ mod metadata;
 pub mod mirror;
 pub mod offline;
 mod offsets;
+mod partitioner;
 mod registry;
 mod relay;
 pub mod remote;
@@ -63,6 +64,7 @@ pub use self::link::Link;
 pub use self::metadata::Broker;
 pub use self::metadata::{Metadata, Partition, Topic};
 pub use self::offsets::{Asked, At, Found, Isolation, ListedOffsets};
+pub use self::partitioner::partition_of_key;
 pub use self::relay::{Relay, RelayError, Relayed};
 pub use self::security::{Security, tls_way_out};
 

@@ -27,7 +27,7 @@ use crate::config::{NodeConfig, Secret};
 use crate::monitor::Monitor;
 use crate::security::ClientSecurity;
 
-pub use ottla_cli::Outcome;
+pub use ottla_cli::{Facts, Outcome};
 pub use ottla_client::RelayError;
 
 pub use ottla_quorum::relay::{Relay, User};

@@ -23,6 +23,7 @@ pub(super) const CRATES: &[&str] = &[
     "config",
     "controller",
     "coordinator",
+    "encoding",
     "fetcher",
     "metadata",
     "mirror",

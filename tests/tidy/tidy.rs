@@ -158,7 +158,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("checkup", ""),
     ("monitor", ""),
     ("console", "ottla_cli monitor"),
-    ("http", "ottla_cli monitor console"),
+    ("http", "monitor console"),
     ("node", "checkup monitor console http"),
     ("offline", "node"),
     ("testing", "node"),

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ottla_raft::members::Spreading;
-use ottla_raft::members::{Leaving, Seen, next_change};
+use ottla_raft::members::{Leaving, Seen, Spreading, next_change};
 use ottla_raft::{LogIndex, Member, NodeId, ProposeError, Raft};
 use tokio::time::sleep;
 

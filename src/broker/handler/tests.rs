@@ -17,8 +17,7 @@ use std::time::Duration;
 
 use ottla_config::{NodeConfig, Sources};
 use ottla_controller::command::{BrokerState, ChangeBroker};
-use ottla_controller::testing;
-use ottla_controller::{QuorumView, Settings};
+use ottla_controller::{QuorumView, Settings, testing};
 use ottla_metadata::{BrokerId, Publisher};
 use ottla_raft::{LogIndex, Member, Metrics, NodeId, Peer, Term};
 use ottla_replica::replicas::Outbound;

@@ -182,7 +182,7 @@ pub(crate) async fn note_affected(client: &mut Client) {
             .for_each(|text| say(&format!("note: {text}"))),
         Err(error) => say(&format!(
             "warning: the ACLs for groups, which this setting affects, cannot be listed: {}",
-            crate::message(&error)
+            ottla_client::message(&error)
         )),
     }
 }
@@ -195,7 +195,7 @@ pub(crate) async fn review_subgroups(client: &mut Client) -> Option<Consequence>
         // Without an authorizer, no ACL has an effect.
         Err(error) if is_disabled(&error) => return None,
         Err(error) => {
-            let reason = crate::message(&error);
+            let reason = ottla_client::message(&error);
             let message =
                 format!("this level wakes any ACLs for subgroups, such as Group:/a/*: {reason}");
             return Some(Loss::Access.of(None, message));

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use anyhow::Result;
-use ottla_client::{Client, Topics};
+use ottla_client::{Client, Topics, message};
 use ottla_metadata::acl::Operation;
 use ottla_security::access::{AccessStatus, Denial};
 use serde::Serialize;
 
+use crate::access;
 use crate::consequences::{Consequence, Loss};
 use crate::output::{Table, counted, joined, printable};
-use crate::{access, message};
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Enforcement {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use ottla_client::{Client, ClientError, HostPort, Security, if_denied};
+use ottla_client::{Client, ClientError, HostPort, Security, if_denied, message};
 use ottla_telemetry::problems::{Code, Problem};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::view::{Verdict, View};
 use crate::credentials::Credentials;
 use crate::output::{OutputFormat, Report, print, printable};
-use crate::{message, problems, say, value};
+use crate::{problems, say, value};
 
 /// The interval between checks with `--wait`.
 const PAUSE: Duration = Duration::from_millis(200);

@@ -6,16 +6,15 @@ mod table;
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use ottla_client::{Link, Topics, told};
+use ottla_client::{Link, Topics, message, told};
 use ottla_telemetry::clock;
 use ottla_telemetry::history::{Entry, Query, RESOURCE_PREFIX, STEP_MS, Scope, Span};
 use ottla_wire::error_code::ErrorCode;
 use tokio::task::JoinSet;
 
 use self::report::History;
-use crate::facts;
 use crate::output::print;
-use crate::{Reporting, group, message, value};
+use crate::{Reporting, facts, group, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

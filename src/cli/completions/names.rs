@@ -19,7 +19,7 @@ use crate::credentials::Credentials;
 use crate::line::{Line, has_argument};
 use crate::output::Stdout;
 use crate::profile::{Store, expand_home};
-use crate::registry::Location;
+use crate::registry_location::Location;
 use crate::{Connect, target};
 
 /// The first argument with which the scripts call the program. Clap does not know it, so that it is

@@ -15,9 +15,11 @@ use serde_json::{Value, json};
 pub(super) use self::cache::{Cache, fetch};
 pub(super) use self::pasted::Pasted;
 pub(super) use self::waiting::Waiting;
+use ottla_encoding::object::Raw;
+use ottla_encoding::registry::Registry;
+
 use super::format::Shown;
-use crate::produce::Raw;
-use crate::registry::{Location, Registry};
+use crate::registry_location::Location;
 use crate::{Connect, embedded, say, top};
 
 #[derive(Debug, clap::Args)]

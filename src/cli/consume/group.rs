@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-use ottla_client::{At, Client, Isolation, Metadata, Said};
+use ottla_client::{At, Client, Isolation, Metadata, Said, message};
 
 use super::Options;
 use super::cursor::{Cursor, Key};
@@ -15,8 +15,8 @@ use super::position::StartAt;
 use super::printer::Printer;
 use super::reader::{Progress, Reader, pause};
 use super::session::{MembershipOptions, Session};
+use crate::say;
 use crate::stops::Stops;
-use crate::{message, say};
 
 impl Options {
     /// Where the group starts in partitions for which it has no committed offset.

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use ottla_client::{Client, ClientError, Metadata, RETRY_BACKOFF, Topics};
+use ottla_client::{Client, ClientError, Metadata, RETRY_BACKOFF, Topics, message};
 use ottla_platform::shell::command_for;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::wording::is_overdue_download;
@@ -29,8 +29,8 @@ use super::member::TopicIdPartition;
 use super::printer::Printer;
 use crate::group::share::{self, Start};
 use crate::patience::{Patience, may_pass};
+use crate::say;
 use crate::stops::Stops;
-use crate::{message, say};
 
 /// How long one round over all leaders waits for records, after a round that found none.
 const ROUND_WAIT: Duration = Duration::from_millis(300);

@@ -7,12 +7,10 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use ottla_client::{HostPort, Security, tls_way_out};
 use ottla_config::DEFAULT_HTTP;
-use ottla_security::tls::Cause;
-
 use ottla_security::client::Login;
 use ottla_security::http::{self, HttpError};
 use ottla_security::messages::Bearer;
-use ottla_security::tls::ClientTls;
+use ottla_security::tls::{Cause, ClientTls};
 use reqwest::StatusCode;
 use reqwest::redirect::Policy;
 

@@ -22,7 +22,7 @@ use super::{files, losses, settings, usage};
 use crate::group::share;
 use crate::output::{counted, joined, print};
 use crate::reassign::Moving;
-use crate::registry::Location;
+use crate::registry_location::Location;
 use crate::stops::Stops;
 use crate::{Reporting, confirm, consequences, queue, say};
 

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use ottla_client::{Client, ClientError, told};
+use ottla_client::{Client, ClientError, message, told};
 use ottla_config::Secret;
+use ottla_encoding::registry::{Registry, segment};
 use ottla_metadata::acl::{Acl, Permission};
 use ottla_metadata::remote::TIERING;
 use ottla_security::files::has_stray_space;
@@ -22,8 +23,7 @@ use super::state::{Caller, Declared, Id, REGISTRY, Topic, Version};
 use crate::configs::{self, Change, Kind};
 use crate::group::share::{self, Start};
 use crate::reassign::{self, Moving};
-use crate::registry::{Registry, segment};
-use crate::{acl, message, queue, quota, say, topic, user};
+use crate::{acl, queue, quota, say, topic, user};
 
 /// The most ACLs in one request.
 const ACLS_MAX: usize = 1000;

@@ -14,7 +14,7 @@ use super::owned::Section;
 use super::render;
 use super::state::{Declared, Observed, State};
 use crate::output::{Stdout, classify, counted};
-use crate::registry::Location;
+use crate::registry_location::Location;
 use crate::{Connect, say};
 
 #[derive(Debug, clap::Args)]

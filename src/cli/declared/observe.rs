@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result, bail};
 use ottla_client::{Client, ClientError, Topics};
 use ottla_config::security::AuthorizerConfig;
+use ottla_encoding::registry::{Refusal, Registry};
 use ottla_platform::collect::CollectTree as _;
 use ottla_security::client::Login;
 use ottla_security::principal::{self, group_name};
@@ -23,7 +24,7 @@ use crate::acl::letters::Letters;
 use crate::configs::{self, Kind};
 use crate::group::share;
 use crate::queue::{SIZE_SETTING, partitions_of, required_prefix};
-use crate::registry::{Location, Refusal, Registry};
+use crate::registry_location::Location;
 use crate::{Connect, access, acl, quota, reassign, topic, user};
 
 const NO_BROKER: &str = "the cluster lists no live broker";

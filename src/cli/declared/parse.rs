@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use clap::ValueEnum as _;
 use ottla_config::TopicConfig;
+use ottla_encoding::registry::Stored;
 use ottla_metadata::credential::ScramHash;
 use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey, QuotaValue};
 use ottla_schema::Format;
@@ -20,7 +21,6 @@ use super::owned::{self, Section};
 use super::settings;
 use super::state::{Declared, Id, Password, REGISTRY, Settings, Topic};
 use crate::configs::warning_on_retention;
-use crate::registry::Stored;
 
 pub(super) use self::acls::RESOURCES;
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use ottla_encoding::registry::{Stored, escaped};
 use ottla_metadata::acl::{Acl, Operation, PatternType, ResourceType, WILDCARD};
 use ottla_metadata::credential::ScramHash;
 use ottla_schema::Format;
@@ -13,7 +14,6 @@ use super::parse::RESOURCES;
 use super::settings;
 use super::state::{Id, REGISTRY, Settings, State, Subject, Version};
 use crate::acl::words;
-use crate::registry::{Stored, escaped};
 
 /// One document with these sections, whose schemas are inline.
 pub(super) fn document(state: &State, sections: &[Section]) -> String {

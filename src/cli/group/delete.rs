@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail, ensure};
-use ottla_client::{Client, if_denied};
+use ottla_client::{Client, if_denied, message};
 use ottla_platform::shell::command_for;
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
@@ -16,7 +16,7 @@ use crate::consequences::{self, Consequence, Loss, amount, survey};
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, print, printable};
 use crate::topic::selection::compile;
-use crate::{Reporting, access, confirm, message, say};
+use crate::{Reporting, access, confirm, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -8,7 +8,7 @@ mod watched;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
-use ottla_client::{At, Client, CommittedOffsets, Isolation};
+use ottla_client::{At, Client, CommittedOffsets, Isolation, message};
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
@@ -17,7 +17,7 @@ use super::ahead::{self, Ahead, Position, Survey};
 use super::inspect::{Assigned, Group, inspect, no_such_group};
 use super::share::{self, Counts};
 use crate::output::print;
-use crate::{Reporting, message, say};
+use crate::{Reporting, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

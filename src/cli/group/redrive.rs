@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use ottla_client::{Client, printable};
+use ottla_client::{Client, message, printable};
 use ottla_config::share::DEAD_LETTER_TOPIC;
 use ottla_platform::shell::command_for;
 
@@ -31,7 +31,7 @@ use super::share::{self, SharePartitions};
 use crate::configs::{self, Kind};
 use crate::output::print;
 use crate::stops::Stops;
-use crate::{Reporting, embedded, message, say};
+use crate::{Reporting, embedded, say};
 
 /// The bookmark is saved after this many letters. A run that is killed repeats at most this many.
 const LETTERS_PER_SAVE: usize = 100;

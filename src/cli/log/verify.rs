@@ -66,7 +66,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
     for path in &options.directories {
         match verify(path) {
             Ok(directory) => verified.directories.push(directory),
-            Err(error) => verified.not_checked.push(crate::message(&error)),
+            Err(error) => verified.not_checked.push(ottla_client::message(&error)),
         }
     }
     let mut failures = verified.not_checked.clone();
@@ -125,7 +125,7 @@ fn verify(path: &Path) -> Result<Directory> {
                 position,
                 reason,
             } => (path, format!("damaged at byte {position}: {reason}")),
-            other => (quorum.clone(), crate::message(&other.into())),
+            other => (quorum.clone(), ottla_client::message(&other.into())),
         };
         findings.push(Finding {
             file: file.display().to_string(),

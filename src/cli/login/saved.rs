@@ -14,6 +14,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result};
+use ottla_client::message;
 use ottla_client::renewal::Shortage;
 use ottla_config::Secret;
 use ottla_telemetry::clock;
@@ -22,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::console::{CallError, ConsoleUrl, Grant, Responsive, Trust, User, find_responsive};
 use super::known::{self, Known};
 use crate::profile::{LoginFiles, Profile};
-use crate::{message, private_file, runtime};
+use crate::{private_file, runtime};
 
 /// The pause after a failed renewal, so that commands do not all wait for a provider that hangs.
 const RETRY_AFTER_MS: i64 = 2_000;

@@ -18,7 +18,7 @@ pub(super) fn explain(error: anyhow::Error, dirs: &[PathBuf]) -> anyhow::Error {
         return error;
     }
     match dirs.iter().find_map(|dir| describe_obstacle(dir)) {
-        Some(obstacle) => anyhow::anyhow!("{}. {obstacle}", crate::message(&error)),
+        Some(obstacle) => anyhow::anyhow!("{}. {obstacle}", ottla_client::message(&error)),
         None => error,
     }
 }

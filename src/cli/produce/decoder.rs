@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
+use ottla_encoding::object::Raw;
 use ottla_storage::time::WallMillis;
 use ottla_telemetry::listing::listed;
 
 use super::framing::{Frame, Framer, is_blank};
 use super::json::{Fields, Given, Likeness, has_another_unit};
-use super::object::Raw;
 use super::schemas::Schemas;
 
 const CHOICE: &str =

@@ -9,9 +9,9 @@
 use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use ottla_encoding::object::Raw;
 use ottla_storage::time::WallMillis;
 
-use super::object::Raw;
 use crate::value::absolute_moment_ms;
 
 /// The fields in which consumers print a record's origin.

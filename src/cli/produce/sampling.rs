@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
-use ottla_client::{At, Client, Metadata};
+use ottla_client::{At, Client, Metadata, partition_of_key};
 use ottla_config::topic_keys::CLEANUP_POLICY;
 use ottla_metadata::acl::Operation;
 use ottla_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 
-use super::partitioner::{Partitioner, crc32_partition, partition_of_key};
+use super::partitioner::{Partitioner, crc32_partition};
 use crate::configs::{self, Kind};
 use crate::consequences::survey;
 use crate::consume::keys_in;

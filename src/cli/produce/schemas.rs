@@ -1,20 +1,19 @@
 //! Encodes keys and values that are given as JSON, in the form that a registry's serializers write.
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
+use ottla_encoding::encoder::Encoder;
+use ottla_encoding::registry::{Registry, UNEXPECTED, Version};
 use ottla_schema::id::{KEY_HEADER, SchemaId, VALUE_HEADER};
-use ottla_schema::{Format, Message, Schema, admission, exact, indexes};
-use serde::de::IgnoredAny;
+use ottla_schema::{Format, Message, admission, indexes};
 
 use super::framing::is_blank;
 use super::input::Parsing;
 use super::json::{Fields, Given};
 use super::unencoded::Unencoded;
-use crate::registry::{Location, Registry, UNEXPECTED, Version};
+use crate::registry_location::Location;
 use crate::{Connect, embedded, say};
 
 const HEADING: &str = "Encoding by schema";
-/// The size limit for a JSON text, whose parsed tree needs many times as much memory.
-const JSON_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Flags {
@@ -51,7 +50,7 @@ impl Flags {
             found.unwrap_or_else(|error| {
                 say(&format!(
                     "note: cannot check whether topic {topic} has a schema: {}",
-                    crate::message(&error)
+                    ottla_client::message(&error)
                 ));
                 [false; 2]
             })
@@ -88,8 +87,7 @@ impl Flags {
         let mut registry = self.location.open(connect)?;
         let mut encoders = [None, None];
         for (encoder, (side, subject, id, message)) in encoders.iter_mut().zip(sides) {
-            let loaded =
-                Encoder::load(&mut registry, subject.as_deref(), id, message.clone()).await;
+            let loaded = load_encoder(&mut registry, subject.as_deref(), id, message.clone()).await;
             *encoder = loaded.with_context(|| format!("cannot use the {side} schema"))?;
         }
         Ok(Some(Schemas {
@@ -99,82 +97,35 @@ impl Flags {
     }
 }
 
-#[derive(Debug)]
-pub(crate) struct Encoder {
-    pub(crate) id: i32,
-    schema: Schema,
-    message: Message,
-    /// Values come in the JSON form of Confluent's REST Proxy, and not in the form that
-    /// `ottla consume` prints.
-    is_rest: bool,
-}
-
-impl Encoder {
-    pub(crate) fn for_rest(id: i32, schema: Schema) -> Self {
-        Self {
-            id,
-            schema,
-            message: Message::First,
-            is_rest: true,
+async fn load_encoder(
+    registry: &mut Registry,
+    subject: Option<&str>,
+    id: Option<i32>,
+    message: Option<String>,
+) -> Result<Option<Encoder>> {
+    let stored = match (subject, id) {
+        (None, None) => return Ok(None),
+        (_, Some(id)) => registry.by_id(SchemaId::Number(id)).await?,
+        (Some(text), None) => {
+            let split = text
+                .rsplit_once(':')
+                .and_then(|(subject, version)| Some((subject, version.parse().ok()?)));
+            let (subject, version) = split.unwrap_or((text, Version::Latest));
+            registry.by_version(subject, version).await?
         }
+    };
+    stored.check_has_no_rules()?;
+    let schema = registry.imports(&stored).await?.parse(&stored)?;
+    ensure!(
+        message.is_none() || schema.format() == Format::Protobuf,
+        "only a Protobuf schema has messages to choose from"
+    );
+    let message = message.map_or(Message::First, Message::Named);
+    if let Some(doubt) = indexes::doubt(&schema, &message).or_else(|| admission::doubt(&schema)) {
+        say(&format!("warning: {doubt}"));
     }
-
-    async fn load(
-        registry: &mut Registry,
-        subject: Option<&str>,
-        id: Option<i32>,
-        message: Option<String>,
-    ) -> Result<Option<Self>> {
-        let stored = match (subject, id) {
-            (None, None) => return Ok(None),
-            (_, Some(id)) => registry.by_id(SchemaId::Number(id)).await?,
-            (Some(text), None) => {
-                let split = text
-                    .rsplit_once(':')
-                    .and_then(|(subject, version)| Some((subject, version.parse().ok()?)));
-                let (subject, version) = split.unwrap_or((text, Version::Latest));
-                registry.by_version(subject, version).await?
-            }
-        };
-        stored.check_has_no_rules()?;
-        let schema = registry.imports(&stored).await?.parse(&stored)?;
-        ensure!(
-            message.is_none() || schema.format() == Format::Protobuf,
-            "only a Protobuf schema has messages to choose from"
-        );
-        let message = message.map_or(Message::First, Message::Named);
-        if let Some(doubt) = indexes::doubt(&schema, &message).or_else(|| admission::doubt(&schema))
-        {
-            say(&format!("warning: {doubt}"));
-        }
-        Ok(Some(Self {
-            id: id.or(stored.id).context(UNEXPECTED)?,
-            schema,
-            message,
-            is_rest: false,
-        }))
-    }
-
-    pub(crate) fn encode(&self, json: &[u8]) -> Result<Vec<u8>> {
-        self.encode_with_doubt(json, &mut None)
-    }
-
-    fn encode_with_doubt(&self, json: &[u8], doubt: &mut Option<String>) -> Result<Vec<u8>> {
-        ensure!(
-            json.len() <= JSON_BYTES_MAX,
-            "it has more than {JSON_BYTES_MAX} bytes"
-        );
-        serde_json::from_slice::<IgnoredAny>(json).map_err(|error| {
-            let reason = error.to_string().replace(" at line 1 ", " at ");
-            anyhow!("it is not JSON ({reason}); write each record on one line, and put a string in double quotes")
-        })?;
-        let (indexes, payload) = if self.is_rest {
-            ottla_schema::rest::encode(&self.schema, &self.message, json)?
-        } else {
-            exact::encode_with_doubt(&self.schema, &self.message, json, doubt)?
-        };
-        Ok([&[0][..], &self.id.to_be_bytes(), &indexes, &payload].concat())
-    }
+    let id = id.or(stored.id).context(UNEXPECTED)?;
+    Ok(Some(Encoder::new(id, schema, message)))
 }
 
 #[derive(Debug)]

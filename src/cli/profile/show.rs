@@ -4,12 +4,13 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_client::message;
 use serde::Serialize;
 
 use super::store::Store;
 use super::text::{DESCRIPTION, Settings};
 use crate::output::{OutputFormat, Report, Table, optional, print};
-use crate::{message, say};
+use crate::say;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Format {

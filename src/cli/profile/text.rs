@@ -10,7 +10,7 @@ use anyhow::{Result, anyhow, bail};
 use crate::credentials::{addresses, mechanism};
 use crate::login::ConsoleUrl;
 use crate::output::joined;
-use crate::registry::check_url;
+use crate::registry_location::check_url;
 
 /// The flags that a profile can hold.
 pub(crate) const FLAGS: [&str; 16] = [

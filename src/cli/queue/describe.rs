@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
-use ottla_client::{At, Client, Isolation, told};
+use ottla_client::{At, Client, Isolation, message, told};
 use ottla_config::share::DEAD_LETTER_TOPIC;
 use ottla_platform::shell::command_for;
 use serde::Serialize;
@@ -13,7 +13,7 @@ use super::{COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY, partitions_of};
 use crate::configs::{self, Kind};
 use crate::group::share;
 use crate::output::{Report, joined, optional, print, printable};
-use crate::{Reporting, access, message, say};
+use crate::{Reporting, access, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

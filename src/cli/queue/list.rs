@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_client::message;
 use serde::Serialize;
 
 use super::summary::Summary;
 use crate::output::{Report, Table, joined, optional, print};
-use crate::{Reporting, access, group, message};
+use crate::{Reporting, access, group};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

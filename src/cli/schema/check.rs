@@ -4,13 +4,13 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use ottla_encoding::registry::{Refusal, Registry, Stored, UNEXPECTED, Version, segment};
 use ottla_platform::shell::command_for;
 use reqwest::Method;
 use serde::Serialize;
 
 use super::{Common, file};
 use crate::output::{Report, printable};
-use crate::registry::{Refusal, Registry, Stored, UNEXPECTED, Version, segment};
 use crate::say;
 
 #[derive(Debug, clap::Args)]
@@ -40,7 +40,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let name = options.file.display();
     let mut registry = options.common.registry()?;
     let subject = &options.subject;
-    registry.warn_of_doubt(&schema).await;
+    if let Some(doubt) = registry.doubt_about(&schema).await {
+        say(&format!("warning: {doubt}"));
+    }
     let checked = check(
         &mut registry,
         subject,

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result};
+use ottla_encoding::registry::{Refusal, segment};
 use reqwest::Method;
 use serde::Serialize;
 use serde_json::json;
@@ -10,7 +11,6 @@ use serde_json::json;
 use super::Common;
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, optional};
-use crate::registry::{Refusal, segment};
 
 const DEFAULT: &str = "DEFAULT";
 pub(crate) const LEVELS: [&str; 8] = [

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result};
+use ottla_encoding::registry::{Refusal, UNEXPECTED, Version, segment};
 use reqwest::Method;
 use serde::Serialize;
 use serde_json::Value;
@@ -12,7 +13,6 @@ use crate::confirm;
 use crate::consequences::{self, Loss, amount};
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, joined};
-use crate::registry::{Refusal, UNEXPECTED, Version, segment};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -5,12 +5,12 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
+use ottla_encoding::registry::{Registry, Stored, Version};
 use ottla_schema::Schema;
 use serde::Serialize;
 
 use super::{Common, file};
 use crate::output::{Report, optional, printable};
-use crate::registry::{Registry, Stored, Version};
 
 /// If the changed parts have more pairs of lines than this, the diff shows them as replaced
 /// entirely.

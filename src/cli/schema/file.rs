@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
+use ottla_encoding::registry::{Reference, Stored};
 use ottla_schema::Format;
 use ottla_schema::limits::SCHEMA_BYTES_MAX;
 use serde_json::{Value, json};
 
-use crate::registry::{Reference, Stored};
 use crate::{embedded, input_file};
 
 #[derive(Debug, clap::Args)]

@@ -10,6 +10,7 @@ use std::io::{self, Read as _, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use ottla_encoding::registry::{Refusal, Registry, UNEXPECTED, segment};
 use reqwest::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,7 +20,6 @@ use self::values::{Entry, Place};
 use super::Common;
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, printable};
-use crate::registry::{Refusal, Registry, UNEXPECTED, segment};
 use crate::say;
 
 const FILE_BYTES_MAX: u64 = 256 << 20;

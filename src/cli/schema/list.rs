@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_encoding::registry::{Stored, UNEXPECTED, escaped};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::Common;
 use crate::embedded;
 use crate::output::{Report, Table, optional};
-use crate::registry::{Stored, UNEXPECTED, escaped};
 
 /// The registry sends the text of each schema, so a page has to be short.
 const PAGE: usize = 200;
@@ -79,7 +79,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     let subjects = rows
         .into_values()
-        .filter(|row| row.subject.starts_with(prefix) && !embedded::hides_subject(&row.subject))
+        .filter(|row| row.subject.starts_with(prefix) && !registry.hides_subject(&row.subject))
         .collect();
     options.common.print(&Subjects { subjects, has_more })
 }

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
+use ottla_encoding::registry::{Refusal, Registry, Stored, UNEXPECTED, segment};
 use reqwest::Method;
 use serde::Serialize;
 
@@ -11,7 +12,7 @@ use super::check::check;
 use super::{Common, file};
 use crate::dry_run::DryRun;
 use crate::output::{Report, Table, optional};
-use crate::registry::{Refusal, Registry, Stored, UNEXPECTED, segment};
+use crate::say;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -50,7 +51,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
     }
     let mut registry = options.common.registry()?;
-    registry.warn_of_doubt(&schema).await;
+    if let Some(doubt) = registry.doubt_about(&schema).await {
+        say(&format!("warning: {doubt}"));
+    }
     if options.dry_run.is_on {
         let change = plan(&mut registry, &schema, &options).await?;
         return options

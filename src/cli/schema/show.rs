@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, ensure};
+use ottla_encoding::registry::{Reference, Registry, Version};
 use ottla_schema::id::SchemaId;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::Common;
 use crate::output::{OutputFormat, Report, joined, optional};
-use crate::registry::{Reference, Version};
-use crate::{embedded, printable_lines, say};
+use crate::{printable_lines, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -63,7 +63,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
                 used_by = all;
             }
         }
-        used_by = visible_users(used_by)?;
+        used_by = visible_users(&registry, used_by)?;
         stored
     } else {
         let subject = options.subject.as_deref().unwrap_or_default();
@@ -88,10 +88,10 @@ pub(super) async fn run(options: Options) -> Result<()> {
 
 /// Removes the subjects that the console's user must not see. Fails if no visible subject has the
 /// schema.
-fn visible_users(mut used_by: Vec<Value>) -> Result<Vec<Value>> {
+fn visible_users(registry: &Registry, mut used_by: Vec<Value>) -> Result<Vec<Value>> {
     // A schema without known subjects needs an ACL for all subjects.
-    let is_open = used_by.is_empty() && !embedded::hides_subject("*");
-    used_by.retain(|it| !embedded::hides_subject(it["subject"].as_str().unwrap_or("*")));
+    let is_open = used_by.is_empty() && !registry.hides_subject("*");
+    used_by.retain(|it| !registry.hides_subject(it["subject"].as_str().unwrap_or("*")));
     ensure!(
         is_open || !used_by.is_empty(),
         "you need an ACL that allows Describe on a subject that has this schema"

@@ -1,7 +1,7 @@
 //! `ottla topic create`.
 
 use anyhow::Result;
-use ottla_client::{Client, Topics, told};
+use ottla_client::{Client, Topics, message, told};
 use ottla_config::topic_keys;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::create_topics::{
@@ -10,7 +10,7 @@ use ottla_wire::messages::create_topics::{
 
 use super::Outcomes;
 use crate::value::KeyValue;
-use crate::{Reporting, configs, message, say};
+use crate::{Reporting, configs, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use anyhow::Result;
-use anyhow::bail;
+use anyhow::{Result, bail};
 use ottla_client::{Client, Topics};
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;

@@ -6,9 +6,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::delta::MetadataDelta;
 use crate::feature::Feature;
-use crate::record::FEATURE_MAX;
 use crate::record::{
-    BrokerChange, BrokerRegistration, Entry, PartitionChange, PartitionState, Resource,
+    BrokerChange, BrokerRegistration, Entry, FEATURE_MAX, PartitionChange, PartitionState, Resource,
 };
 use crate::{PartitionIndex, snapshot};
 

@@ -14,7 +14,6 @@ use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
-use ottla_cli::Facts;
 use serde_json::{Value, json};
 
 use super::admission::Lane;
@@ -24,7 +23,7 @@ use super::routes::{Page, Response, TEXT, header_contains, response};
 use super::sessions::Sessions;
 use crate::config::{ConsoleMode, Secret};
 use crate::console::commands::Request;
-use crate::console::{Console, Outcome, User, files};
+use crate::console::{Console, Facts, Outcome, User, files};
 use crate::metadata::acl::Operation;
 use crate::security::authorizer::Resource;
 use crate::security::groups;

@@ -32,8 +32,8 @@ use hyper::header::{
     TRANSFER_ENCODING, WWW_AUTHENTICATE,
 };
 use hyper::http::request::Parts;
-use ottla_cli::records::NamedSchema;
 use ottla_client::{ClientError, RETRY_BACKOFF, Said, Topics};
+use ottla_encoding::records::NamedSchema;
 use ottla_platform::memory::usable_bytes;
 use ottla_platform::shell::command_for;
 use ottla_platform::sync::Mutex;

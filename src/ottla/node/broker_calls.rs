@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use ottla_quorum::{BrokerConnection, CallAnswer, ServeBrokers};
-use ottla_telemetry::problems::Problems;
 
 use crate::broker::apis::is_for_controller;
 use crate::broker::context::ConnectionContext;
@@ -189,6 +188,7 @@ async fn answer_forwarded_request(
 mod tests {
     use std::collections::BTreeMap;
 
+    use ottla_quorum::Carriers;
     use ottla_raft::{LogIndex, Metrics, NodeId, Term};
     use tokio::task::LocalSet;
     use uuid::Uuid;
@@ -197,15 +197,13 @@ mod tests {
     use crate::broker::admin::Admin;
     use crate::broker::controller_channel::ControllerChannel;
     use crate::config::{NodeConfig, Sources};
-    use crate::controller::testing;
-    use crate::controller::{QuorumView, Settings};
+    use crate::controller::{QuorumView, Settings, testing};
     use crate::metadata::Publisher;
     use crate::replica::replicas::Outbound;
     use crate::replica::{ReplicaMap, Replicas, following, isr_change, worker};
     use crate::wire::api::ApiKey;
     use crate::wire::envelope::Envelope;
     use crate::wire::frame::encode_request;
-    use ottla_quorum::Carriers;
 
     const CLUSTER_ID: Uuid = Uuid::from_u128(7);
     const OWN_ID: BrokerId = BrokerId::from_wire(1).unwrap();
@@ -258,8 +256,12 @@ mod tests {
         let settings = (config.storage.clone(), config.replica.lag_max);
         let map = Arc::new(ReplicaMap::default());
         let replicas = Arc::new(Replicas::new(OWN_ID, map, Vec::new(), settings, outbound));
-        let security =
-            crate::security::Security::start(&config, &metadata, &Problems::default()).unwrap();
+        let security = crate::security::Security::start(
+            &config,
+            &metadata,
+            &ottla_telemetry::problems::Problems::default(),
+        )
+        .unwrap();
         let channel = ControllerChannel::new(
             service.clone(),
             quorum.clone(),

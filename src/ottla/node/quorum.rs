@@ -10,9 +10,8 @@ use std::sync::mpsc::sync_channel;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ottla_quorum::Carriers;
 use ottla_quorum::{
-    AddressRoster, AdmissionStatus, BrokerDoor, JoinClient, NodeRegistry, QuorumConfig,
+    AddressRoster, AdmissionStatus, BrokerDoor, Carriers, JoinClient, NodeRegistry, QuorumConfig,
     QuorumHandle, QuorumMember,
 };
 use ottla_raft::members::Leaving;

@@ -1,9 +1,8 @@
 //! How a cluster begins, and what disks that were lost, swapped or grown do to it. Row by row, no
 //! process ends unasked.
 
-use std::fs;
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use ottla::clock::mono;
 use ottla::wire::error_code::ErrorCode;

@@ -11,8 +11,9 @@ use std::time::Duration;
 use ottla::config::Peer;
 use ottla::metadata::BrokerId;
 use ottla::net::{Listener, SocketOptions};
-use ottla::quorum::{AddressRoster, JoinClient};
-use ottla::quorum::{ClusterIdentity, QuorumConfig, QuorumLog, QuorumMember};
+use ottla::quorum::{
+    AddressRoster, ClusterIdentity, JoinClient, QuorumConfig, QuorumLog, QuorumMember,
+};
 use ottla::security::ClientSecurity;
 use ottla_raft::fs::StdFs;
 use ottla_raft::members::Leaving;

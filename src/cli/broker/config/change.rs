@@ -4,7 +4,7 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
-use ottla_client::Topics;
+use ottla_client::{Topics, message};
 use ottla_config::acl_groups;
 use serde::Serialize;
 
@@ -14,9 +14,9 @@ use crate::acl::{dormant, loss};
 use crate::configs::{self, Change, Entry, Kind, OF_ALL_BROKERS, OF_ONE_BROKER, STATIC};
 use crate::confirm::Consent;
 use crate::output::{Report, Table, joined, print};
+use crate::say;
 use crate::topic::expiry::{self, Edit, Level};
 use crate::value::KeyValue;
-use crate::{message, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Set {

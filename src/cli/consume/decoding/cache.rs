@@ -5,14 +5,14 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ottla_client::message;
+use ottla_encoding::registry::{Refusal, Registry};
 use ottla_schema::id::SchemaId;
 use ottla_schema::{Schema, exact};
 use tokio::time::Instant;
 
 use super::{Framed, Reading, Side};
 use crate::consume::format::Shown;
-use crate::message;
-use crate::registry::{Refusal, Registry};
 
 const ENTRIES_MAX: usize = 2000;
 /// This counts the text of the schemas; parsed, they take several times as much.

@@ -4,12 +4,12 @@
 use std::sync::mpsc;
 
 use anyhow::{Context as _, Result};
+use ottla_encoding::registry::Registry;
 use ottla_schema::id::SchemaId;
 
 use super::cache::Entry;
 use super::{Cache, Reading, Side, fetch};
 use crate::consume::format::Shown;
-use crate::registry::Registry;
 use crate::say;
 
 const WARNINGS_MAX: u64 = 10;

@@ -2,6 +2,7 @@
 //! have matched.
 
 use anyhow::Result;
+use ottla_encoding::registry::Registry;
 use ottla_schema::id::SchemaId;
 use serde::Serialize;
 
@@ -9,7 +10,6 @@ use super::filter::Filter;
 use crate::consume::decoding::{Cache, Pasted, Reading, Side, fetch};
 use crate::consume::format::Shown;
 use crate::embedded;
-use crate::registry::Registry;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Undecoded {

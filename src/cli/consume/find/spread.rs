@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_client::partition_of_key;
 use ottla_telemetry::listing::listed;
 use tokio::time::Instant;
 
 use super::results::Results;
 use super::{Search, scans};
+use crate::produce::crc32_partition;
 use crate::produce::sampling::{Compaction, compaction};
-use crate::produce::{crc32_partition, partition_of_key};
 
 /// How long a search that has its result goes on looking in other partitions.
 const PROBE_WITHIN: Duration = Duration::from_secs(1);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Error, Result, ensure};
+use ottla_encoding::registry::{Refusal, Registry, UNEXPECTED, segment};
 use ottla_schema::Format;
 use serde::Deserialize;
 use serde_json::Value;
@@ -10,7 +11,6 @@ use serde_json::Value;
 use crate::declared::state::{
     Declared, Id, Observed, READWRITE, REGISTRY, Reference, Subject, Version,
 };
-use crate::registry::{Refusal, Registry, UNEXPECTED, segment};
 
 const PAGE: usize = 512;
 

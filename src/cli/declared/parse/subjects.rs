@@ -1,13 +1,14 @@
 //! Reads `[registry]`, and a subject with its versions.
 
 use anyhow::Result;
+use ottla_client::message;
 use ottla_schema::Format;
 use serde_json::Value;
 
 use super::Parser;
 use crate::declared::document::{Node, is_same_key};
 use crate::declared::state::{Id, REGISTRY, Reference, Subject, Version};
-use crate::{message, schema};
+use crate::schema;
 
 impl Parser<'_> {
     pub(super) fn subject(&mut self, name: &str, table: &Node) -> Result<()> {

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use ottla_encoding::registry::Stored;
 use ottla_schema::Format;
 
 use super::*;
 use crate::declared::owned::Section;
 use crate::declared::parse::{File, parse};
 use crate::declared::render;
-use crate::registry::Stored;
 
 const BASE: &str = "owns = { settings = '*', topics = '*', groups = '*', users = '*', acls = '*', quotas = '*', subjects = '*' }
     topic.base = {}";

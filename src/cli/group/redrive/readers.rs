@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use ottla_client::{Client, Topics};
+use ottla_client::{Client, Topics, message};
 use ottla_telemetry::listing::listed;
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 
 use crate::group::share;
-use crate::message;
 
 pub(super) async fn warning(client: &mut Client, group: &str, topics: &[String]) -> Option<String> {
     match others(client, group, topics).await {

@@ -4,6 +4,7 @@
 use std::io;
 
 use anyhow::{Context as _, Error, Result, anyhow, ensure};
+use ottla_client::message;
 use ottla_client::mirror::{MirrorStatus, Order, PartitionState};
 use ottla_metadata::mirror::MirrorState;
 
@@ -15,7 +16,7 @@ use crate::mirror::receipt::Outcome;
 use crate::mirror::{Declined, find, site};
 use crate::output::Report as _;
 use crate::waiting::Waiting;
-use crate::{confirm, message, say};
+use crate::{confirm, say};
 
 /// The source stays writable while the copy is further behind than this, because its clients would
 /// wait for the whole backlog.

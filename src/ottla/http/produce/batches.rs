@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ottla_cli::records::partition_of_key;
+use ottla_client::partition_of_key;
 use ottla_storage::batch::{BatchBuilder, BuildError, NewRecord};
 use ottla_storage::time::WallMillis;
 

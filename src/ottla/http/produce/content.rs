@@ -4,7 +4,8 @@
 
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use ottla_cli::records::{NamedSchema, Raw, RestEncoder};
+use ottla_encoding::object::Raw;
+use ottla_encoding::records::{NamedSchema, RestEncoder};
 
 use super::refusal::{Code, Refusal};
 use super::target::{Body, Embedded, Target, partition_of};
@@ -237,7 +238,7 @@ pub(super) fn encode(
 
 #[cfg(test)]
 mod tests {
-    use ottla_cli::records::Format;
+    use ottla_schema::Format;
 
     use super::*;
 

@@ -6,11 +6,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_cli::records::{
-    FetchedSchema, Format, NamedSchema, RestEncoder, SchemaFailure, is_new_schema,
-};
 use ottla_client::Client;
+use ottla_encoding::records::{
+    FetchedSchema, NamedSchema, RestEncoder, SchemaFailure, is_new_schema,
+};
 use ottla_platform::sync::Mutex;
+use ottla_schema::Format;
 use ottla_storage::time::MonoMillis;
 
 use super::refusal::{Code, Refusal};

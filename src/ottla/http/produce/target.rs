@@ -3,7 +3,7 @@
 //! Only the `Content-Type` selects the format. A webhook's body that happens to have a member
 //! `records` is still one record.
 
-use ottla_cli::records::Format;
+use ottla_schema::Format;
 
 use super::refusal::{Code, Refusal};
 use crate::controller::decide::check_name;

@@ -12,11 +12,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::ClientError;
 use ottla_config::security::Lookup;
 use ottla_config::tls::{Store, TlsConfig};
+use ottla_encoding::registry::{Login, Outside, Refusal, Registry, UNEXPECTED, escaped, urls};
 use ottla_platform::collect::CollectTree as _;
 use ottla_security::files::read_secret;
 
-use super::outside::{Login, Outside, urls};
-use super::{Refusal, Registry, UNEXPECTED, escaped};
 use crate::{Connect, embedded};
 
 const HEADING: &str = "Outside schema registry";
@@ -128,7 +127,8 @@ impl Location {
                 .or_else(|| file.get(key).cloned())
                 .filter(|value| !value.is_empty())
         })?;
-        Outside::new(urls(list)?, login, &tls, connect.timeout).map(Registry::Outside)
+        Outside::new(urls(list)?, login, &tls, connect.timeout, embedded::relay())
+            .map(Registry::Outside)
     }
 
     fn login(&self, setting: &dyn Fn(&str) -> Option<String>) -> Result<Option<Login>> {

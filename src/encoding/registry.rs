@@ -1,7 +1,6 @@
 //! A client of a schema registry's REST API: the cluster's own through the Kafka port, or an
 //! outside one through HTTP.
 
-mod location;
 mod outside;
 mod stored;
 
@@ -13,17 +12,15 @@ use reqwest::Method;
 use serde_json::Value;
 use tokio::time::Instant;
 
-pub(crate) use self::location::{Location, check_url};
-use self::outside::Outside;
-pub(crate) use self::stored::{Imports, Reference, Stored, Version};
-use crate::embedded;
+pub use self::outside::{Login, Outside, urls};
+pub use self::stored::{Imports, Reference, Stored, Version};
 
 /// A read that fails sooner than this is repeated once, because it may have used a connection that
 /// was closed while it was idle.
 const RETRY_WITHIN: Duration = Duration::from_secs(1);
-pub(crate) const UNEXPECTED: &str = "the answer is not that of a schema registry; check its URL";
+pub const UNEXPECTED: &str = "the answer is not that of a schema registry; check its URL";
 
-pub(crate) enum Registry {
+pub enum Registry {
     Own(Client),
     Outside(Outside),
 }
@@ -31,19 +28,19 @@ pub(crate) enum Registry {
 /// The registry has answered with an error.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub(crate) struct Refusal {
-    pub(crate) status: u16,
+pub struct Refusal {
+    pub status: u16,
     /// Confluent's `error_code`, or 0.
-    pub(crate) code: u64,
+    pub code: u64,
     message: String,
 }
 
 impl Refusal {
-    pub(crate) const NO_SUBJECT: u64 = 40401;
-    pub(crate) const SOFTLY_DELETED: [u64; 2] = [40404, 40406];
-    pub(crate) const DISABLED: u64 = 40303;
+    pub const NO_SUBJECT: u64 = 40401;
+    pub const SOFTLY_DELETED: [u64; 2] = [40404, 40406];
+    pub const DISABLED: u64 = 40303;
 
-    pub(crate) fn code_of(error: &anyhow::Error) -> u64 {
+    pub fn code_of(error: &anyhow::Error) -> u64 {
         error.downcast_ref().map_or(0, |it: &Self| it.code)
     }
 
@@ -64,7 +61,17 @@ impl Refusal {
 }
 
 impl Registry {
-    pub(crate) async fn get(&mut self, target: &str) -> Result<Value> {
+    /// Whether the console's user must not see a subject. An outside registry cannot decide that,
+    /// because it gets the operator's login.
+    pub fn hides_subject(&self, subject: &str) -> bool {
+        let Self::Outside(outside) = self else {
+            return false;
+        };
+        let user = outside.console_user.as_ref();
+        user.is_some_and(|it| !it.may_describe_subject(subject))
+    }
+
+    pub async fn get(&mut self, target: &str) -> Result<Value> {
         let began = Instant::now();
         match self.call(Method::GET, target, None).await {
             Err(error) if !error.is::<Refusal>() && began.elapsed() < RETRY_WITHIN => {
@@ -74,7 +81,7 @@ impl Registry {
         }
     }
 
-    pub(crate) async fn call(
+    pub async fn call(
         &mut self,
         method: Method,
         target: &str,
@@ -91,7 +98,7 @@ impl Registry {
             }
             Self::Outside(outside) => {
                 ensure!(
-                    method == Method::GET || !embedded::is_inside_node(),
+                    method == Method::GET || outside.console_user.is_none(),
                     "the console cannot change an outside registry in your name: use `ottla schema` with --registry"
                 );
                 Box::pin(outside.call(method, target, body)).await?
@@ -106,7 +113,7 @@ impl Registry {
 }
 
 /// Encodes text for a URL.
-pub(crate) fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     let piece = |byte: u8| {
         if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) {
             char::from(byte).to_string()
@@ -119,7 +126,7 @@ pub(crate) fn escaped(text: &str) -> String {
 
 /// Encodes a subject as a path segment. The refused names would vanish from the path, which would
 /// then address all subjects.
-pub(crate) fn segment(subject: &str) -> Result<String> {
+pub fn segment(subject: &str) -> Result<String> {
     ensure!(
         !["", ".", ".."].contains(&subject),
         "{subject:?} is not a valid name for a subject"

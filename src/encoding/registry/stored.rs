@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Registry, UNEXPECTED, segment};
-use crate::embedded;
 
 /// The download limit for the text of one schema and its references.
 const TEXT_BYTES_MAX: usize = 16 << 20;
@@ -19,7 +18,7 @@ const SHORT_BYTES_MAX: usize = 80;
 const INDENTED_DEPTH_MAX: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Version {
+pub enum Version {
     Latest,
     Number(u32),
 }
@@ -46,7 +45,7 @@ impl fmt::Display for Version {
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct Reference {
+pub struct Reference {
     name: String,
     subject: String,
     version: i32,
@@ -77,33 +76,33 @@ impl fmt::Display for Reference {
 /// A schema as the registry describes it. Which of the optional fields it fills depends on the
 /// call.
 #[derive(Debug, Default, Deserialize)]
-pub(crate) struct Stored {
-    pub(crate) subject: Option<String>,
-    pub(crate) version: Option<u32>,
-    pub(crate) id: Option<i32>,
+pub struct Stored {
+    pub subject: Option<String>,
+    pub version: Option<u32>,
+    pub id: Option<i32>,
     #[serde(rename = "schemaType")]
-    pub(crate) kind: Option<String>,
-    pub(crate) schema: String,
-    pub(crate) references: Option<Vec<Reference>>,
+    pub kind: Option<String>,
+    pub schema: String,
+    pub references: Option<Vec<Reference>>,
     #[serde(rename = "ruleSet")]
-    pub(crate) rules: Option<Value>,
+    pub rules: Option<Value>,
 }
 
 impl Stored {
-    pub(crate) fn of(answer: Value) -> Result<Self> {
+    pub fn of(answer: Value) -> Result<Self> {
         serde_json::from_value(answer).context(UNEXPECTED)
     }
 
-    pub(crate) fn format_name(&self) -> &str {
+    pub fn format_name(&self) -> &str {
         self.kind.as_deref().unwrap_or("AVRO")
     }
 
-    pub(crate) fn references(&self) -> &[Reference] {
+    pub fn references(&self) -> &[Reference] {
         self.references.as_deref().unwrap_or_default()
     }
 
     /// Fails if records must not be written without running the schema's rules.
-    pub(crate) fn check_has_no_rules(&self) -> Result<()> {
+    pub fn check_has_no_rules(&self) -> Result<()> {
         let has_rules = |kind: &&str| {
             self.rules
                 .as_ref()
@@ -118,7 +117,7 @@ impl Stored {
 
     /// The schema's text for display. JSON is indented, unless parsing would change it, as it does
     /// with very long numbers.
-    pub(crate) fn indented(&self) -> String {
+    pub fn indented(&self) -> String {
         let json = serde_json::from_str::<Value>(&self.schema).ok();
         match json.map(|json| (json.to_string(), json)) {
             Some((compact, json)) if compact == self.schema => layout(&json, 0),
@@ -152,18 +151,18 @@ fn layout(json: &Value, depth: usize) -> String {
     format!("{open}\n{indent}  {members}\n{indent}{close}")
 }
 
-/// Fails if the console's user may not see the subject. References are not checked, so that this
-/// user can decode every record of a readable topic.
-fn check_visible(subject: &str) -> Result<()> {
-    ensure!(
-        !embedded::hides_subject(subject),
-        "you need an ACL that allows Describe on the subject {subject}, and none that denies it"
-    );
-    Ok(())
-}
-
 impl Registry {
-    pub(crate) async fn by_id(&mut self, id: SchemaId) -> Result<Stored> {
+    /// Fails if the console's user may not see the subject. References are not checked, so that this
+    /// user can decode every record of a readable topic.
+    fn check_visible(&self, subject: &str) -> Result<()> {
+        ensure!(
+            !self.hides_subject(subject),
+            "you need an ACL that allows Describe on the subject {subject}, and none that denies it"
+        );
+        Ok(())
+    }
+
+    pub async fn by_id(&mut self, id: SchemaId) -> Result<Stored> {
         let target = match id {
             SchemaId::Number(_) => format!("/schemas/ids/{id}"),
             SchemaId::Guid(_) => format!("/schemas/guids/{id}"),
@@ -171,8 +170,8 @@ impl Registry {
         Stored::of(self.get(&target).await?)
     }
 
-    pub(crate) async fn by_version(&mut self, subject: &str, version: Version) -> Result<Stored> {
-        check_visible(subject)?;
+    pub async fn by_version(&mut self, subject: &str, version: Version) -> Result<Stored> {
+        self.check_visible(subject)?;
         Stored::of(
             self.get(&format!(
                 "/subjects/{}/versions/{version}",
@@ -182,28 +181,26 @@ impl Registry {
         )
     }
 
-    pub(crate) async fn versions(&mut self, subject: &str) -> Result<Vec<u32>> {
-        check_visible(subject)?;
+    pub async fn versions(&mut self, subject: &str) -> Result<Vec<u32>> {
+        self.check_visible(subject)?;
         let answer = self
             .get(&format!("/subjects/{}/versions", segment(subject)?))
             .await?;
         serde_json::from_value(answer).context(UNEXPECTED)
     }
 
-    /// Warns if the schema probably does not mean what its author thinks. Its errors are left to
-    /// the call that uses it.
-    pub(crate) async fn warn_of_doubt(&mut self, stored: &Stored) {
-        if stored.schema.contains("logicalType")
-            && let Ok(imports) = self.imports(stored).await
-            && let Ok(schema) = imports.parse(stored)
-            && let Some(doubt) = admission::doubt(&schema)
-        {
-            crate::say(&format!("warning: {doubt}"));
+    /// Says why the schema probably does not mean what its author thinks. Its errors are left to the
+    /// call that uses it.
+    pub async fn doubt_about(&mut self, stored: &Stored) -> Option<String> {
+        if !stored.schema.contains("logicalType") {
+            return None;
         }
+        let imports = self.imports(stored).await.ok()?;
+        admission::doubt(&imports.parse(stored).ok()?)
     }
 
     /// The name and text of each schema that `root` needs, with dependencies first.
-    pub(crate) async fn imports(&mut self, root: &Stored) -> Result<Imports> {
+    pub async fn imports(&mut self, root: &Stored) -> Result<Imports> {
         let mut done = Vec::new();
         let mut seen = Vec::new();
         let mut bytes = root.schema.len();
@@ -244,15 +241,15 @@ impl Registry {
 }
 
 #[derive(Debug)]
-pub(crate) struct Imports {
+pub struct Imports {
     texts: Vec<(String, String)>,
     is_complete: bool,
     /// The size of all texts, including that of the schema that needs them.
-    pub(crate) bytes: usize,
+    pub bytes: usize,
 }
 
 impl Imports {
-    pub(crate) fn parse(&self, root: &Stored) -> Result<Schema> {
+    pub fn parse(&self, root: &Stored) -> Result<Schema> {
         ensure!(
             self.is_complete,
             "the schema has more than {IMPORTS_MAX} references, or they are too large"

@@ -1,18 +1,13 @@
-//! The parts of `ottla produce` that the HTTP listener shares: the partition of a key, JSON that
-//! keeps its text, and encoding by schema.
+//! Finds, registers and applies the schemas that the requests of Confluent's REST Proxy name.
 
 use anyhow::{Context as _, Error};
-use ottla_client::{Client, ClientError};
-use ottla_schema::Schema;
+use ottla_client::{Client, ClientError, message};
 use ottla_schema::id::SchemaId;
+use ottla_schema::{Format, Schema};
 use reqwest::Method;
 use serde_json::json;
 
-pub use ottla_schema::Format;
-
-use crate::message;
-use crate::produce::Encoder;
-pub use crate::produce::{Raw, partition_of_key};
+use crate::encoder::Encoder;
 use crate::registry::{Imports, Refusal, Registry, Stored, UNEXPECTED, segment};
 
 /// How a request names a schema.

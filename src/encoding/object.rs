@@ -19,7 +19,7 @@ impl<'a> Raw<'a> {
     }
 
     /// Checks the syntax of `text`, which starts on line `line` of the input.
-    pub(super) fn parse(text: &'a [u8], line: usize) -> Result<Self> {
+    pub fn parse(text: &'a [u8], line: usize) -> Result<Self> {
         let Ok(text) = std::str::from_utf8(text) else {
             bail!(
                 "line {line}: the text is not UTF-8; save the file as UTF-8, or give binary data \
@@ -46,7 +46,7 @@ impl<'a> Raw<'a> {
         self.0 == "null"
     }
 
-    pub(super) fn is_string(self) -> bool {
+    pub fn is_string(self) -> bool {
         self.0.starts_with('"')
     }
 
@@ -67,7 +67,7 @@ impl<'a> Raw<'a> {
 
     /// The content of a string, or the JSON text of any other value without the white space between
     /// its tokens.
-    pub(super) fn text(self) -> Result<String> {
+    pub fn text(self) -> Result<String> {
         if self.is_string() {
             return serde_json::from_str(self.0)
                 .map_err(|_| anyhow!("a `\\u` escape is half of a surrogate pair"));

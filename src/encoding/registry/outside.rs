@@ -1,9 +1,11 @@
 //! HTTP requests to an outside registry. Redirects are not followed, and no message repeats a URL,
 //! which may hold a password.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use ottla_client::Relay;
 use ottla_config::Secret;
 use ottla_config::tls::TlsConfig;
 use ottla_security::http::{self, HttpError};
@@ -14,20 +16,22 @@ use reqwest::{Method, Url};
 
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-pub(super) enum Login {
+pub enum Login {
     Basic(String, Secret),
     Bearer(Secret),
 }
 
-pub(crate) struct Outside {
+pub struct Outside {
     client: reqwest::Client,
     /// The instances of the registry, in the order in which they are tried.
     urls: Vec<Url>,
     login: Option<Login>,
+    /// Inside a node, the user of the console for whom the calls are made.
+    pub(super) console_user: Option<Arc<dyn Relay>>,
 }
 
 /// Reads URLs that are separated by commas.
-pub(super) fn urls(list: &str) -> Result<Vec<Url>> {
+pub fn urls(list: &str) -> Result<Vec<Url>> {
     let url = |text: &str| {
         Url::parse(text)
             .ok()
@@ -38,11 +42,12 @@ pub(super) fn urls(list: &str) -> Result<Vec<Url>> {
 }
 
 impl Outside {
-    pub(super) fn new(
+    pub fn new(
         urls: Vec<Url>,
         login: Option<Login>,
         tls: &TlsConfig,
         within: Duration,
+        console_user: Option<Arc<dyn Relay>>,
     ) -> Result<Self> {
         let has_tls = urls.iter().any(|url| url.scheme() == "https");
         let tls = has_tls.then(|| ClientTls::client(tls)).transpose()?;
@@ -51,6 +56,7 @@ impl Outside {
             client,
             urls,
             login,
+            console_user,
         })
     }
 
