@@ -17,7 +17,7 @@ use anyhow::{Context as _, Result};
 use serde::Serialize;
 
 pub(super) use self::check::Denied;
-use super::output::{Report, Table};
+use ottla_cli_base::output::{Report, Table};
 use ottla_client::{Client, all_acls_request, read_acls, told};
 use ottla_metadata::acl::Acl;
 

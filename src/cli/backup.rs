@@ -9,15 +9,16 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::print_with;
+use ottla_cli_base::output::{Report, print, printable};
+use ottla_cli_base::value::{age_ms, bytes, rfc3339, span};
+use ottla_cli_base::{Reporting, say, value};
 use ottla_client::remote::{BACKUP, BackupInfo, BackupStatus, FULL_BACKUP};
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
-use crate::dry_run::DryRun;
-use crate::output::{Report, print, printable};
 use crate::remote::{calls, problems};
-use crate::value::{age_ms, bytes, rfc3339, span};
-use crate::{Reporting, say, value};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -107,7 +108,7 @@ async fn now(options: Options) -> Result<()> {
             "warning: a problem with the store may affect this backup: {problem}"
         ));
     }
-    print(&backup, options.reporting.format())?;
+    print_with(&backup, options.reporting.format(), write_backup)?;
     problems::fail_on(job.error.as_slice())
 }
 
@@ -129,23 +130,21 @@ async fn status(reporting: Reporting) -> Result<()> {
     problems::fail_on(&report.problems)
 }
 
-impl Report for BackupInfo {
-    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        let id = self.moment_ms;
-        let moment = rfc3339(self.moment_ms);
-        let size = bytes(self.bytes);
-        if !self.lacks.is_empty() {
-            return writeln!(
-                out,
-                "backup {id} is partial: it holds the other partitions as of {moment} ({size}), but lacks {}",
-                printable(&listed(&self.lacks))
-            );
-        }
-        writeln!(
+fn write_backup(backup: &BackupInfo, out: &mut dyn Write) -> io::Result<()> {
+    let id = backup.moment_ms;
+    let moment = rfc3339(backup.moment_ms);
+    let size = bytes(backup.bytes);
+    if !backup.lacks.is_empty() {
+        return writeln!(
             out,
-            "backup {id} holds the records that were acknowledged before {moment} ({size})"
-        )
+            "backup {id} is partial: it holds the other partitions as of {moment} ({size}), but lacks {}",
+            printable(&listed(&backup.lacks))
+        );
     }
+    writeln!(
+        out,
+        "backup {id} holds the records that were acknowledged before {moment} ({size})"
+    )
 }
 
 impl Report for Assessed {

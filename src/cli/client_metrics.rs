@@ -11,10 +11,10 @@ use ottla_config::subscription;
 use ottla_wire::messages::list_config_resources::ListConfigResourcesRequest;
 use serde::Serialize;
 
-use crate::configs::{self, Change, Kind};
-use crate::dry_run::DryRun;
-use crate::output::{Report, Table, joined, optional, print};
-use crate::{Reporting, confirm, value};
+use ottla_cli_base::configs::{self, Change, Kind};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, Table, joined, optional, print};
+use ottla_cli_base::{Reporting, confirm, value};
 
 const INTERVAL: &str = "interval.ms";
 const MATCH: &str = "match";

@@ -12,8 +12,8 @@ use anyhow::Result;
 use clap::Args as _;
 use clap_complete::Shell;
 
-use super::Connect;
-use super::output::{Stdout, classify};
+use ottla_cli_base::Connect;
+use ottla_cli_base::output::{Stdout, classify};
 
 /// The start of the function that clap generates for bash and zsh.
 const GENERATED: &str = "_ottla() {";

@@ -10,9 +10,9 @@ use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 use tokio::time::Instant;
 
-use crate::output::joined;
-use crate::patience::is_temporary;
-use crate::say;
+use ottla_cli_base::output::joined;
+use ottla_cli_base::patience::is_temporary;
+use ottla_cli_base::say;
 
 /// How long a listing waits for a coordinator that is loading, or for the successor of one that has
 /// just died.

@@ -14,15 +14,16 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use ottla_cli_base::credentials::Credentials;
+use ottla_cli_base::output::{Stdout, classify};
+use ottla_cli_base::profile::Profile;
+use ottla_cli_base::{say, value};
 use ottla_client::message;
 use ottla_config::DEFAULT_HTTP;
 use ottla_telemetry::clock;
 
 use self::http::{Site, Url};
-use super::credentials::Credentials;
-use super::output::{Stdout, classify};
-use super::profile::Profile;
-use super::{Server, say, value};
+use super::Server;
 
 /// The files of the archive other than the dumps, each with the page that it comes from.
 const PAGES: [(&str, &str); 3] = [

@@ -17,6 +17,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::output::{Stdout, classify};
+use ottla_cli_base::say;
+use ottla_cli_base::stops::Stops;
+use ottla_cli_base::value::KeyValue;
 use ottla_config::{Bracketed, DEFAULT_HTTP, NodeConfig, Sources};
 use ottla_net::{Listener, SocketOptions};
 use rustix::process::Signal;
@@ -25,10 +29,6 @@ use tokio::sync::{mpsc, oneshot};
 
 use self::child::{Child, Serving};
 use self::home::Home;
-use super::output::{Stdout, classify};
-use super::say;
-use super::stops::Stops;
-use super::value::KeyValue;
 
 /// The interval at which the command checks whether a node has exited.
 const PAUSE: Duration = Duration::from_millis(50);

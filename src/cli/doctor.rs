@@ -14,6 +14,8 @@ mod visit;
 use std::sync::Arc;
 
 use anyhow::Result;
+use ottla_cli_base::output::print;
+use ottla_cli_base::{Reporting, access};
 use ottla_client::{Client, Cluster, HostPort, Metadata, Security, Topics, if_denied, message};
 use ottla_platform::shell::command_for;
 use ottla_telemetry::listing::listed;
@@ -23,11 +25,10 @@ use self::advice::Setup;
 use self::report::{Check, Diagnosis, Notes};
 use self::visit::Visit;
 use crate::cluster::{self, Unhealthy};
-use crate::output::print;
 use crate::problems::Reported;
 use crate::remote::{calls, problems};
 use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
-use crate::{Reporting, access, group, reassign};
+use crate::{group, reassign};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {

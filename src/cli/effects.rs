@@ -3,7 +3,7 @@
 use clap::ArgMatches;
 
 /// They can delete records, offsets, copies or access, and announce their
-/// [consequences](crate::consequences).
+/// [consequences](ottla_cli_base::consequences).
 const DESTRUCTIVE: &[&str] = &[
     "acl add",
     "acl remove",

@@ -11,17 +11,16 @@ pub(super) mod delete;
 mod delete_offsets;
 mod describe;
 mod export;
-mod inspect;
 mod lag;
 pub(super) mod list;
 mod offsets_file;
 pub(super) mod redrive;
 mod reset;
 mod scope;
-pub(super) mod share;
 mod table;
 
 use anyhow::Result;
+use ottla_cli_base::inspect;
 use ottla_client::Client;
 
 #[derive(Debug, clap::Subcommand)]

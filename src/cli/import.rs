@@ -5,13 +5,16 @@ mod report;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::output::print_with;
 pub use ottla_client::offline::import::{
     Finding, ImportReport, ImportRequest, ImportedTopic, Progress,
 };
 
+use ottla_cli_base::output::OutputFormat;
+use ottla_cli_base::say;
+
+use crate::Server;
 use crate::node::Start;
-use crate::output::{OutputFormat, print};
-use crate::{Server, say};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -65,7 +68,11 @@ pub(crate) fn run(Command::Kafka(options): Command, server: &Server<'_>) -> Resu
     let report = (server.import_kafka)(&request, |done, all| {
         say(&format!("{done} of {all} logs are done"));
     })?;
-    print(&report, options.output.or_json(options.json))?;
+    print_with(
+        &report,
+        options.output.or_json(options.json),
+        report::write_table,
+    )?;
     if !report.refused.is_empty() {
         let lines: Vec<_> = report.refused.iter().map(ToString::to_string).collect();
         bail!(

@@ -6,11 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_cli_base::output::joined;
 use ottla_client::{Client, ClientError, Metadata, Partition};
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 
-use crate::output::joined;
 use crate::problems::Reported;
 use crate::topic::{Eligible, eligible_leaders};
 

@@ -9,84 +9,62 @@
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
-mod access;
 mod acl;
 mod backup;
-mod bench;
 mod broker;
 mod client_metrics;
 mod cluster;
 mod completions;
-mod configs;
-mod confirm;
-mod consequences;
-mod consume;
-mod container;
+mod console;
 mod coordinators;
-mod credentials;
 mod debug;
 mod declared;
 mod dev;
 mod doctor;
-mod dry_run;
 mod effects;
-mod embedded;
-mod facts;
 mod group;
 mod habits;
 mod help;
 pub mod import;
-mod input_file;
 mod leaderless;
 mod line;
 mod log;
 mod log_dirs;
-mod login;
 mod mirror;
 mod node;
-mod output;
 mod partition;
-mod patience;
-mod private_file;
 mod problems;
-mod produce;
 mod producer;
-mod profile;
 mod queue;
 mod quorum;
 mod quota;
 mod reassign;
-mod registry_location;
 mod remote;
 mod replica_logs;
-mod schema;
-mod stops;
 mod target;
 mod top;
 mod topic;
 mod txn;
 mod user;
-mod value;
-mod waiting;
-mod watch;
 
 use std::ffi::OsString;
-use std::future::Future;
 use std::process::ExitCode;
 
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use ottla_client::{Client, HostPort, if_denied, message};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use ottla_cli_base::output::PipeClosed;
+use ottla_cli_base::{block_on, login, profile, say, value};
+use ottla_cli_records::{bench, consume, produce, schema};
+use ottla_client::{if_denied, message};
 use ottla_config::NodeConfig;
 
 use self::acl::Denied;
 use self::cluster::Unhealthy;
-use self::credentials::{Credentials, DEFAULT_BOOTSTRAP};
 use self::line::Line;
-use self::output::{OutputFormat, PipeClosed};
 
 pub use self::cluster::restore;
-pub use self::embedded::{Facts, Outcome, run_embedded, with_outside_registry};
+pub use self::console::run_embedded;
 pub use self::quorum::recover as recovery;
+pub use ottla_cli_base::embedded::{Facts, Outcome, with_outside_registry};
 
 /// The exit code for an unhealthy cluster. It is the same as rpk's.
 const UNHEALTHY: u8 = 10;
@@ -249,58 +227,6 @@ enum Command {
         cluster that the command would use, waits for at most two seconds, and never asks for a password."
     )]
     Completions(completions::Options),
-}
-
-/// How to reach the cluster: every client command takes these.
-#[derive(Args, Clone, Debug)]
-struct Connect {
-    /// The brokers to contact first; only one of them has to respond
-    #[arg(
-        short = 'b',
-        long,
-        visible_alias = "bootstrap-server",
-        alias = "brokers",
-        value_name = "HOST:PORT,...",
-        env = "OTTLA_BOOTSTRAP",
-        value_delimiter = ',',
-        value_parser = credentials::address,
-        default_value = DEFAULT_BOOTSTRAP
-    )]
-    bootstrap: Vec<HostPort>,
-    /// How long to wait for a response
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = value::duration)]
-    timeout: std::time::Duration,
-    #[command(flatten)]
-    credentials: Box<Credentials>,
-}
-
-impl Connect {
-    fn client(&self) -> anyhow::Result<Client> {
-        if let Some(relay) = embedded::relay() {
-            return Ok(Client::relayed(relay, self.timeout));
-        }
-        let security = self.credentials.security()?;
-        Ok(Client::new(self.bootstrap.clone(), self.timeout, security))
-    }
-}
-
-/// What every command with a report takes.
-#[derive(Args, Clone, Debug)]
-struct Reporting {
-    #[command(flatten)]
-    connect: Connect,
-    /// Print a table or JSON
-    #[arg(long, value_name = "FORMAT", default_value = "table")]
-    output: OutputFormat,
-    /// The same as --output json
-    #[arg(long, conflicts_with = "output")]
-    json: bool,
-}
-
-impl Reporting {
-    fn format(&self) -> OutputFormat {
-        self.output.or_json(self.json)
-    }
 }
 
 /// What the command line needs from the server, which it does not link against.
@@ -467,33 +393,6 @@ async fn run_client_command(command: Command) -> anyhow::Result<()> {
     }
 }
 
-/// Client commands run on one thread, because they mostly wait for the network and the terminal.
-fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-}
-
-fn block_on(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
-    runtime()?.block_on(work)
-}
-
-/// Escapes the control characters in each line. A message may quote arguments, which a script may
-/// have taken from an untrusted source.
-fn printable_lines(message: &str) -> String {
-    let lines: Vec<_> = message
-        .split('\n')
-        .map(|line| {
-            if line.is_empty() {
-                String::new()
-            } else {
-                output::printable(line)
-            }
-        })
-        .collect();
-    lines.join("\n")
-}
-
 /// Exits with clap's message, which repeats the argument that it refuses.
 fn exit_with(error: &clap::Error, has_control_characters: bool) -> ! {
     if has_control_characters && error.use_stderr() {
@@ -501,15 +400,6 @@ fn exit_with(error: &clap::Error, has_control_characters: bool) -> ! {
         std::process::exit(error.exit_code());
     }
     error.exit()
-}
-
-/// Prints a message for the user on the standard error. Write errors, such as a closed stream, are
-/// ignored.
-fn say(message: &str) {
-    use std::io::Write;
-    if embedded::say(message).is_none() {
-        let _ = writeln!(std::io::stderr().lock(), "{}", printable_lines(message));
-    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::ffi::OsString;
 
 use clap::{Arg, ArgMatches, Args as _, Command};
 
-use crate::Reporting;
+use ottla_cli_base::Reporting;
 
 pub(crate) struct Line {
     program: OsString,

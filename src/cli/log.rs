@@ -18,14 +18,14 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use ottla_cli_base::output::OutputFormat;
+use ottla_cli_base::{block_on, say};
 use ottla_client::message;
 use ottla_storage::{
     Offset, checkpoint, clean_shutdown, journal, meta_properties, partition_metadata,
 };
 
 use self::sink::Sink;
-use super::output::OutputFormat;
-use super::{block_on, say};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -102,7 +102,7 @@ fn dump_files(dump: &Dump) -> Result<()> {
             sink.flush()?;
             // A closed pipe stops the whole command, whereas damage stops only the dump of this
             // file.
-            if error.is::<super::output::PipeClosed>() {
+            if error.is::<ottla_cli_base::output::PipeClosed>() {
                 return Err(error);
             }
             say(&format!("error: {}: {}", file.display(), message(&error)));

@@ -11,7 +11,7 @@ use ottla_wire::messages::describe_log_dirs::{
 };
 use tokio::task::JoinSet;
 
-use crate::facts;
+use ottla_cli_base::facts;
 
 /// Bytes by topic and partition, and by broker.
 pub(super) type Sizes = BTreeMap<(String, i32), BTreeMap<i32, u64>>;

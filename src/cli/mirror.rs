@@ -26,10 +26,10 @@ use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 pub(crate) use self::delete::unpromoted;
-use crate::Reporting;
-use crate::dry_run::DryRun;
-use crate::output::{Report, counted, print, printable};
-use crate::waiting::Waiting;
+use ottla_cli_base::Reporting;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, counted, print, printable};
+use ottla_cli_base::waiting::Waiting;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

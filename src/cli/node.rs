@@ -8,13 +8,13 @@ mod settings;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::value::KeyValue;
 use ottla_client::HostPort;
 use ottla_config::{NodeConfig, Sources};
 use ottla_platform::process;
 use rustix::process::{Resource, getrlimit};
 
 use super::Server;
-use super::value::KeyValue;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {
@@ -101,8 +101,8 @@ pub(super) fn run(command: Command, server: &Server<'_>) -> Result<()> {
     let start = match command {
         Command::Start(start) => start,
         Command::Config(options) => return settings::run(&options),
-        Command::Ready => return crate::container::check_ready(),
-        Command::LogLevel(options) => return super::block_on(log_level::run(options)),
+        Command::Ready => return ottla_cli_base::container::check_ready(),
+        Command::LogLevel(options) => return ottla_cli_base::block_on(log_level::run(options)),
     };
     if let Some(parent) = start.parent {
         end_with(parent)?;

@@ -8,9 +8,9 @@ use ottla_security::tls;
 use ottla_telemetry::problems::{Code, Listing, OF_CONTROLLERS, OF_NODE, Problem, Severity};
 use ottla_wire::error_code::ErrorCode;
 
-use crate::facts;
-use crate::output::printable;
-use crate::value::rfc3339;
+use ottla_cli_base::facts;
+use ottla_cli_base::output::printable;
+use ottla_cli_base::value::rfc3339;
 
 const TOO_OLD: &str =
     "the broker does not list its problems; it is Apache Kafka or an older release of ottla";

@@ -10,9 +10,9 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_producers::{DescribeProducersRequest, TopicRequest};
 use serde::Serialize;
 
-use super::Reporting;
-use super::output::{Report, Table, optional, print};
-use super::value::rfc3339;
+use ottla_cli_base::Reporting;
+use ottla_cli_base::output::{Report, Table, optional, print};
+use ottla_cli_base::value::rfc3339;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

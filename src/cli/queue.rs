@@ -20,9 +20,10 @@ pub(crate) use self::create::{
     LETTER_OVERHEAD, LETTER_TOPIC_SETTINGS, RETRY_DELAY_MAX, SIZE_SETTING, needed_retry_delay_max,
     required_prefix,
 };
-use crate::configs::{self, Kind};
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::say;
+
 use crate::group::redrive;
-use crate::say;
 
 pub(crate) const LOCK: &str = "share.record.lock.duration.ms";
 pub(crate) const DELIVERY_LIMIT: &str = "share.delivery.count.limit";

@@ -8,6 +8,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::Reporting;
+use ottla_cli_base::output::{Report, Table, optional, print, printable};
+use ottla_cli_base::value::rfc3339;
 use ottla_client::{Answer, Client, ClientError, Cluster};
 use ottla_raft::majority;
 use ottla_raft::members::is_vote_due;
@@ -19,10 +22,7 @@ use ottla_wire::messages::describe_quorum::{
 };
 use serde::Serialize;
 
-use super::Reporting;
-use super::output::{Report, Table, optional, print, printable};
 use super::topic::topic_id;
-use super::value::rfc3339;
 
 /// The topic name of the quorum's log in Kafka's protocol.
 const METADATA_TOPIC: &str = "__cluster_metadata";

@@ -87,7 +87,7 @@ async fn obstacles(client: &mut Client) -> Option<String> {
         .iter()
         .map(|it| format!("{}: {}", it.message, it.cure))
         .collect();
-    (!lines.is_empty()).then(|| crate::output::printable(&lines.join("; ")))
+    (!lines.is_empty()).then(|| ottla_cli_base::output::printable(&lines.join("; ")))
 }
 
 /// Fills in the replicas that moves are adding, if a partition seems to be under-replicated.

@@ -10,9 +10,9 @@ use std::io::{self, Write};
 use anyhow::{Result, bail};
 use ottla_client::remote::{Action, Receipt};
 
-use crate::Reporting;
-use crate::dry_run::DryRun;
-use crate::output::{Report, print};
+use ottla_cli_base::Reporting;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, print};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

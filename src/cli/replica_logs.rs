@@ -6,6 +6,7 @@ use std::fmt;
 use std::io::{self, Write};
 use std::time::Duration;
 
+use ottla_cli_base::extent::Name;
 use ottla_client::{Client, ClientError, Link, Metadata, RETRY_BACKOFF, Topic, Topics};
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::epoch_cache::EpochEntry;
@@ -18,13 +19,10 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::output::{Table, joined, optional};
+use ottla_cli_base::output::{Table, joined, optional};
 
 /// How long a command waits for logs that are being opened or recovered.
 const OPEN_WITHIN: Duration = Duration::from_secs(5);
-
-/// A topic and the index of one of its partitions.
-pub(crate) type Name = (String, i32);
 
 /// A range of offsets. Tables show its first and last offset, whereas JSON has Kafka's exclusive
 /// end offset.

@@ -17,12 +17,12 @@ use std::path::PathBuf;
 use anyhow::{Result, bail};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
+use ottla_cli_base::credentials::{self, PASSWORD};
+use ottla_cli_base::output::joined;
+use ottla_cli_base::profile::{FLAGS, LOGIN, Profile, Store};
 use ottla_client::HostPort;
 
-use crate::credentials::{self, PASSWORD};
 use crate::line::{Line, has_argument};
-use crate::output::joined;
-use crate::profile::{FLAGS, LOGIN, Profile, Store};
 
 pub(crate) struct Target {
     /// The command line with the added flags.
@@ -151,7 +151,7 @@ pub(crate) fn choose(root: &Command, line: &Line, matches: ArgMatches) -> Result
             });
         }
         if brokers.is_empty() {
-            let own = crate::container::own_broker();
+            let own = ottla_cli_base::container::own_broker();
             flags.extend(own.map(|address| OsString::from(format!("--bootstrap={address}"))));
         } else if !given.has("bootstrap") {
             flags.push(OsString::from(format!("--bootstrap={}", joined(&brokers))));

@@ -8,20 +8,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
-use ottla_client::{Client, ClientError, Link, Topics, message, told};
+use anyhow::{Result, bail};
+use ottla_cli_base::activity::{Entry, LIVE_ANSWER_WITHIN, parse_row, query_section};
+use ottla_client::{Client, Topics, message};
 use ottla_platform::collect::CollectTree as _;
-use ottla_telemetry::activity::{ACTIVITY_RESOURCE, ClientRow, GroupRow, LagRow, LogRow, Section};
+use ottla_telemetry::activity::{ClientRow, GroupRow, LagRow, LogRow, Section};
 use ottla_telemetry::clients::ClientInstance;
 use ottla_telemetry::listing::listed;
-use ottla_wire::error_code::ErrorCode;
-use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::task::JoinSet;
 
-use super::output::{CLEAR, OutputFormat, Report as _, Stdout, classify, print, printable};
-use super::{Reporting, say, value};
+use ottla_cli_base::output::{
+    CLEAR, OutputFormat, Report as _, Stdout, classify, print, printable,
+};
+use ottla_cli_base::{Reporting, say, value};
 
 /// The sections that are shown by default.
 const OVERVIEW: [Section; 4] = [
@@ -33,10 +34,6 @@ const OVERVIEW: [Section; 4] = [
 /// The lines of a section other than its rows: the header, the count of hidden rows, and a blank
 /// line.
 const LINES_AROUND: usize = 3;
-
-const TOO_OLD: &str = "it reports no rates: it is Apache Kafka, or an older ottla";
-/// A broker that hangs delays a live view by no more than this.
-const LIVE_ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
@@ -102,7 +99,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         let top = look(&mut client, &options).await?;
         print(&top, format)?;
         if top.has_lags() || (!top.has_rows && options.names.is_empty()) {
-            crate::access::note_hidden(&mut client, "topics and groups").await;
+            ottla_cli_base::access::note_hidden(&mut client, "topics and groups").await;
         }
         if format == OutputFormat::Table && !top.has_rows && !options.names.is_empty() {
             say(&format!(
@@ -125,7 +122,7 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
 async fn watch(options: &Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let mut top = Ok(look(&mut client, options).await?);
-    let caveat = crate::access::hidden(&mut client, "topics and groups").await;
+    let caveat = ottla_cli_base::access::hidden(&mut client, "topics and groups").await;
     loop {
         let size = rustix::termios::tcgetwinsize(io::stdout())
             .ok()
@@ -263,77 +260,11 @@ async fn absent_topics(
     let mut reasons = Vec::new();
     for name in &names {
         if let Err(error) = metadata.existing(name) {
-            crate::embedded::note(|facts| facts.absent_topics.push(name.clone()));
+            ottla_cli_base::embedded::note(|facts| facts.absent_topics.push(name.clone()));
             reasons.push(error.to_string());
         }
     }
     Ok(reasons)
-}
-
-/// Says for each of these topics which mirror fills it, if any. A topic is left out unless a leader
-/// answers for it quickly.
-pub(crate) async fn mirrors_of(
-    client: &mut Client,
-    topics: Vec<String>,
-) -> Result<BTreeMap<String, Option<String>>> {
-    let mut calls = JoinSet::new();
-    let mut top = Top::default();
-    for &broker in client.metadata(Topics::NONE).await?.brokers.keys() {
-        let link = client.broker(broker)?;
-        let names = topics.clone();
-        calls.spawn(async move {
-            tokio::time::timeout(
-                LIVE_ANSWER_WITHIN,
-                query_section(&link, Section::Topics, names),
-            )
-            .await?
-        });
-    }
-    for (rows, _) in calls.join_all().await.into_iter().flatten() {
-        top.take(Section::Topics, &rows)?;
-    }
-    Ok(top
-        .topics
-        .into_iter()
-        .flatten()
-        .map(|row| (row.topic, row.mirror))
-        .collect_tree())
-}
-
-/// The name of an entry, and its row as JSON.
-type Entry = (String, String);
-
-/// The rows from one broker, and the broker's explanation if some may be missing.
-async fn query_section(
-    link: &Link,
-    section: Section,
-    names: Vec<String>,
-) -> Result<(Vec<Entry>, Option<String>)> {
-    let request = DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource {
-            resource_type: ACTIVITY_RESOURCE,
-            resource_name: section.name().into(),
-            configuration_keys: Some(names.into_iter().map(Into::into).collect()),
-        }],
-        ..DescribeConfigsRequest::default()
-    };
-    let answer = match link.call(&request).await {
-        Err(error @ ClientError::Closed { .. }) => {
-            return Err(error).context(format!("it has stopped, or {TOO_OLD}"));
-        }
-        answer => answer?,
-    };
-    let result = answer.decode()?.results.pop().unwrap_or_default();
-    if result.error_code == ErrorCode::InvalidRequest {
-        bail!(TOO_OLD);
-    }
-    told(result.error_code, result.error_message.as_deref())?;
-    let rows = result
-        .configs
-        .into_iter()
-        .filter_map(|entry| Some((entry.name.into_owned(), entry.value?.into_owned())));
-    let gap = result.error_message.filter(|text| !text.is_empty());
-    Ok((rows.collect(), gap.map(Into::into)))
 }
 
 impl Top {
@@ -352,8 +283,7 @@ impl Top {
         ) -> Result<()> {
             let into = into.get_or_insert_default();
             for (named, json) in rows {
-                let mut row =
-                    serde_json::from_str(json).context("cannot parse a broker's rates")?;
+                let mut row = parse_row(json)?;
                 name(&mut row, named);
                 into.push(row);
             }
@@ -425,7 +355,9 @@ impl Top {
         }
         // While a coordinator moves, two brokers may report a group.
         if let Some(rows) = &mut self.groups {
-            rows.retain(|row| !crate::group::share::is_bookmark(&row.group, &row.kind, &row.state));
+            rows.retain(|row| {
+                !ottla_cli_base::share::is_bookmark(&row.group, &row.kind, &row.state)
+            });
             merge(rows, |row| row.group.clone(), |_, _| {});
             sort(rows, |row| {
                 by(row.records_out.unwrap_or(0.0), number(row.lag.unwrap_or(0)))

@@ -8,13 +8,11 @@ mod deleted;
 mod describe;
 mod eligible;
 pub(super) mod expiry;
-pub(super) mod extent;
 mod grow;
 mod list;
 mod offsets;
 mod purge;
 mod restore;
-pub(super) mod selection;
 mod settings;
 mod trim;
 
@@ -32,7 +30,7 @@ pub(super) use self::describe::topic_id;
 pub(super) use self::eligible::{Eligible, eligible_leaders};
 pub(super) use self::grow::{GrowthRefused, add_partitions};
 pub(super) use self::settings::{MIN_INSYNC_REPLICAS, described, min_insync_replicas, settings};
-use super::output::{OutputFormat, Report, Table, print};
+use ottla_cli_base::output::{OutputFormat, Report, Table, print};
 use ottla_client::if_denied;
 
 #[derive(Debug, clap::Subcommand)]

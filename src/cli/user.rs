@@ -22,8 +22,8 @@ use ottla_wire::messages::describe_user_scram_credentials::DescribeUserScramCred
 use serde::Serialize;
 
 pub(crate) use self::password::upsertion;
-use super::access;
-use super::output::{Report, Table};
+use ottla_cli_base::access;
+use ottla_cli_base::output::{Report, Table};
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

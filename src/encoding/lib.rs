@@ -5,7 +5,7 @@
 
 #![allow(
     clippy::missing_errors_doc,
-    reason = "every call fails with a ClientError, which lists the causes"
+    reason = "the errors are messages for people"
 )]
 
 pub mod encoder;

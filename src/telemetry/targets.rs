@@ -19,6 +19,8 @@ pub(super) const CRATES: &[&str] = &[
     "balance",
     "broker",
     "cli",
+    "cli_base",
+    "cli_records",
     "client",
     "config",
     "controller",
@@ -192,7 +194,8 @@ mod tests {
             .unwrap()
             .map(Result::unwrap);
         let crates = entries.filter(|entry| entry.path().join("Cargo.toml").exists());
-        let mut names: Vec<_> = crates.map(|entry| entry.file_name()).collect();
+        let names = crates.map(|entry| entry.file_name().to_string_lossy().replace('-', "_"));
+        let mut names: Vec<_> = names.collect();
         names.sort();
         assert_eq!(names, CRATES);
     }

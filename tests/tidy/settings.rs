@@ -15,7 +15,7 @@ const NOT_READERS: &[&str] = &[
     // It only refuses values.
     "src/config/security/classes.rs",
     // These read a client's properties, some of which have the names of a broker's.
-    "src/cli/credentials.rs",
+    "src/cli-base/credentials.rs",
     "src/config/file/librdkafka.rs",
     "src/config/sasl/token_login.rs",
 ];

@@ -1,6 +1,10 @@
 //! `ottla acl add`. Adding an ACL that already exists is not an error.
 
 use anyhow::{Context as _, Result};
+use ottla_cli_base::Reporting;
+use ottla_cli_base::confirm::Consent;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::print;
 use ottla_client::{Client, told};
 use ottla_metadata::acl::Acl;
 use ottla_wire::messages::create_acls::{AclCreation, CreateAclsRequest};
@@ -8,10 +12,6 @@ use ottla_wire::messages::create_acls::{AclCreation, CreateAclsRequest};
 use super::letters::{self, Change};
 use super::selection::Selection;
 use super::{Acls, dormant, loss};
-use crate::Reporting;
-use crate::confirm::Consent;
-use crate::dry_run::DryRun;
-use crate::output::print;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -5,7 +5,8 @@ use std::io::{self, Write};
 use std::net::IpAddr;
 
 use anyhow::Result;
-
+use ottla_cli_base::output::{Report, print, printable};
+use ottla_cli_base::{Reporting, access, say};
 use ottla_metadata::acl::{Acl, Operation, ResourceType, WILDCARD};
 use ottla_metadata::image::AclsImage;
 use ottla_metadata::schemas::topic_of_subject;
@@ -17,8 +18,6 @@ use serde::Serialize;
 
 use super::dormant::{self, GroupSupport};
 use super::{Row, Rules, words};
-use crate::output::{Report, print, printable};
-use crate::{Reporting, access, say};
 
 /// The operation is denied. The command has already printed the verdict.
 #[derive(Debug, thiserror::Error)]

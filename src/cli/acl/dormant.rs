@@ -12,8 +12,8 @@ use ottla_security::principal::{GROUP, group_name, is_node, user_name};
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 
-use crate::consequences::{Consequence, Loss};
-use crate::{access, say};
+use ottla_cli_base::consequences::{Consequence, Loss};
+use ottla_cli_base::{access, say};
 
 /// Whether the cluster gives users groups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

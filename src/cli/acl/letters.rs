@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::{access, say};
 use ottla_client::Client;
 use ottla_config::acl_groups::{CLAIM, ISSUERS};
 use ottla_config::security::AuthorizerConfig;
@@ -13,8 +15,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_security::authorizer::{Authorizer, LetterRoute};
 use ottla_security::groups::{GroupRules, Holders};
 
-use crate::configs::{self, Kind};
-use crate::{access, group, say};
+use crate::group;
 
 /// All that decides whether letters get their jobs.
 #[derive(Clone, Debug, Default)]
@@ -97,7 +98,7 @@ async fn routes(client: &mut Client) -> Result<BTreeSet<LetterRoute>> {
     let copying: Vec<_> = copying.map(|(queue, _)| queue).collect();
     let topics = configs::readable(client, Kind::Group, &copying, &[DEAD_LETTER_TOPIC]).await?;
     for (queue, letters) in topics.values.into_iter().filter(|it| !it.1.is_empty()) {
-        let partitions = group::share::partitions(client, &queue).await?;
+        let partitions = ottla_cli_base::share::partitions(client, &queue).await?;
         routes.extend(partitions.into_keys().map(|(source, _)| LetterRoute {
             group: queue.clone(),
             source,

@@ -1,13 +1,13 @@
 //! `ottla acl list`.
 
 use anyhow::Result;
+use ottla_cli_base::Reporting;
+use ottla_cli_base::output::print;
 use ottla_client::Client;
 use ottla_metadata::acl::Acl;
 
 use super::selection::{Reach, Selection};
 use super::{Acls, all, words};
-use crate::Reporting;
-use crate::output::print;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Filter {

@@ -15,8 +15,8 @@ use ottla_security::groups::Groups;
 use ottla_security::principal::{self, EVERYBODY, group_name};
 use ottla_telemetry::listing::listed;
 
-use crate::access;
-use crate::consequences::{Consequence, Loss, survey};
+use ottla_cli_base::access;
+use ottla_cli_base::consequences::{Consequence, Loss, survey};
 
 /// A user whom no ACL names.
 const STRANGER: &str = "User:";

@@ -2,6 +2,9 @@
 //! the meantime.
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report as _, print};
+use ottla_cli_base::{Reporting, confirm, consequences};
 use ottla_client::{Client, told};
 use ottla_metadata::acl::{Acl, PatternType, ResourceType};
 use ottla_platform::shell::shell_word;
@@ -11,9 +14,6 @@ use super::letters::{self, Change};
 use super::list::Filter;
 use super::selection::Reach;
 use super::{Acls, loss};
-use crate::dry_run::DryRun;
-use crate::output::{Report as _, print};
-use crate::{Reporting, confirm, consequences};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

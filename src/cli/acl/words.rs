@@ -5,7 +5,7 @@ use ottla_metadata::acl::{Operation, ResourceType};
 use ottla_metadata::schemas::acl_name;
 use ottla_security::principal;
 
-use crate::output::joined;
+use ottla_cli_base::output::joined;
 
 /// `alice` is `User:alice`. Another type, such as `Group:staff`, is kept.
 pub(crate) fn principal(text: &str) -> Result<String, &'static str> {

@@ -7,8 +7,8 @@ use ottla_client::remote::{GroupInBackup, TopicInBackup};
 use ottla_telemetry::listing::sentences;
 use serde::Serialize;
 
-use crate::output::{Report, Table, optional, printable};
-use crate::value::rfc3339;
+use ottla_cli_base::output::{Report, Table, optional, printable};
+use ottla_cli_base::value::rfc3339;
 
 /// The maximum number of partitions, and of groups, whose offsets one line lists.
 const SHOWN_MAX: usize = 8;

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{OutputFormat, optional, print, printable};
+use ottla_cli_base::waiting::Waiting;
+use ottla_cli_base::{Reporting, say, value};
 use ottla_client::remote::Action;
 use ottla_client::{ClientError, Topics};
 use ottla_telemetry::listing::listed;
 
 use super::contents::Contents;
-use crate::dry_run::DryRun;
-use crate::output::{OutputFormat, optional, print, printable};
 use crate::remote::{Done, calls, problems};
-use crate::waiting::Waiting;
-use crate::{Reporting, say, value};
 
 const OLDER_BROKER: &str = "warning: the broker that manages backups runs an older release, which does \
     not check whether several topics have had this name, and restores no positions of groups";

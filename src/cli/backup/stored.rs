@@ -4,17 +4,18 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use ottla_cli_base::confirm::Consent;
+use ottla_cli_base::consequences::{Loss, survey};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::print_with;
+use ottla_cli_base::output::{Report, Table, optional, print, printable};
+use ottla_cli_base::value::{age_ms, bytes, cell_bytes, rfc3339, span};
+use ottla_cli_base::{Reporting, say, value};
 use ottla_client::remote::{Action, StoredBackup, VerifyReport};
 use serde::Serialize;
 
 use super::contents::Contents;
-use crate::confirm::Consent;
-use crate::consequences::{Loss, survey};
-use crate::dry_run::DryRun;
-use crate::output::{Report, Table, optional, print, printable};
 use crate::remote::{Done, calls, problems};
-use crate::value::{age_ms, bytes, cell_bytes, rfc3339, span};
-use crate::{Reporting, say, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct List {
@@ -124,7 +125,7 @@ pub(super) async fn verify(options: Verify) -> Result<()> {
     let report = job
         .verification
         .context("the broker did not report the verification")?;
-    print(&report, options.reporting.format())?;
+    print_with(&report, options.reporting.format(), write_verification)?;
     problems::fail_on(&report.problems)
 }
 
@@ -223,18 +224,16 @@ impl Report for Listed {
     }
 }
 
-impl Report for VerifyReport {
-    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        let share = if self.problems.is_empty() {
-            "all"
-        } else {
-            "only"
-        };
-        writeln!(
-            out,
-            "{share} {} objects ({}) are intact",
-            self.objects,
-            bytes(self.bytes)
-        )
-    }
+fn write_verification(report: &VerifyReport, out: &mut dyn Write) -> io::Result<()> {
+    let share = if report.problems.is_empty() {
+        "all"
+    } else {
+        "only"
+    };
+    writeln!(
+        out,
+        "{share} {} objects ({}) are intact",
+        report.objects,
+        bytes(report.bytes)
+    )
 }

@@ -7,7 +7,7 @@ use ottla_client::{Client, Cluster};
 use ottla_metadata::image::ASSIGNMENTS;
 use ottla_platform::collect::CollectTree as _;
 
-use crate::configs::{self, Change, Kind};
+use ottla_cli_base::configs::{self, Change, Kind};
 
 /// Returns the setting's value for each broker whose assignments are restricted. The value is
 /// `unknown` if the user may not read the setting.

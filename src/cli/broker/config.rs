@@ -12,9 +12,9 @@ use ottla_config::broker_keys;
 use ottla_config::key::Effect;
 use serde::Serialize;
 
-use crate::Reporting;
-use crate::configs::{self, Entry, Kind};
-use crate::output::{Report, Table, joined, print, printable};
+use ottla_cli_base::Reporting;
+use ottla_cli_base::configs::{self, Entry, Kind};
+use ottla_cli_base::output::{Report, Table, joined, print, printable};
 
 /// A setting that only ottla has. An Apache Kafka broker lacks it, and uses all of its own
 /// settings.

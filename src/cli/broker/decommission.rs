@@ -6,16 +6,16 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::OutputFormat;
+use ottla_cli_base::{Connect, confirm, say, value};
 use ottla_client::{Client, Cluster};
 
 use super::assignments;
-use crate::dry_run::DryRun;
-use crate::output::OutputFormat;
 use crate::reassign::{
     Finished, Polling, is_limited, plan_without, progress, throttle_ends_by_itself,
     throttle_topics, unthrottle, wholly_throttled,
 };
-use crate::{Connect, confirm, say, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_cli_base::Reporting;
+use ottla_cli_base::output::{Report, Table, optional, print, printable};
+use ottla_cli_base::value::cell_bytes;
 use ottla_client::{Client, Metadata, Topics};
 use serde::Serialize;
 
 use super::assignments;
 use super::liveness::Liveness;
-use crate::output::{Report, Table, optional, print, printable};
-use crate::value::cell_bytes;
-use crate::{Reporting, log_dirs};
+use crate::log_dirs;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -106,7 +107,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         topics: topics.unwrap_or_default(),
         assigned,
     };
-    crate::access::note_hidden(&mut client, "topics").await;
+    ottla_cli_base::access::note_hidden(&mut client, "topics").await;
     print(&described, options.reporting.format())
 }
 

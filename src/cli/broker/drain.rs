@@ -5,14 +5,14 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, Table, joined, print};
+use ottla_cli_base::{Reporting, say, value};
 use ottla_client::{Metadata, Partition, Topics};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::assignments;
-use crate::dry_run::DryRun;
-use crate::output::{Report, Table, joined, print};
-use crate::{Reporting, say, value};
 
 /// The interval between checks of the partition leaders.
 const PAUSE: Duration = Duration::from_millis(200);

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::Reporting;
+use ottla_cli_base::output::{Report, Table, optional, print};
 use ottla_client::{Cluster, Metadata, Partition, Topics};
 use serde::Serialize;
 
 use super::assignments;
 use super::liveness::Liveness;
-use crate::Reporting;
-use crate::output::{Report, Table, optional, print};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -49,7 +49,7 @@ pub(super) async fn run(Options { reporting }: Options) -> Result<()> {
     let ids: Vec<_> = cluster.brokers.iter().map(|it| it.id).collect();
     let liveness = Liveness::query(&client, &cluster, &ids).await;
     let list = List::of(&cluster, &metadata, &assignments, &liveness);
-    crate::access::note_hidden(&mut client, "topics").await;
+    ottla_cli_base::access::note_hidden(&mut client, "topics").await;
     print(&list, reporting.format())
 }
 

@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_cli_base::consequences::survey;
+use ottla_cli_base::facts;
 use ottla_client::{Client, ClientError, Cluster};
 use ottla_telemetry::facts::RELEASE;
 
-use crate::consequences::survey;
-use crate::facts;
 use crate::quorum::{self, NoLeader};
 
 /// The state of a broker that does not answer, while no controller confirms that it is live.

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
+use ottla_cli_base::output::{Table, joined, optional};
+use ottla_cli_base::value::{cell_bytes, rfc3339};
 use ottla_client::{Client, Metadata};
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 use ottla_telemetry::problems::{Code, Problem};
 use serde::Serialize;
 
-use crate::output::{Table, joined, optional};
 use crate::replica_logs::{self, ReplicaLog, State};
-use crate::value::{cell_bytes, rfc3339};
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Damage {

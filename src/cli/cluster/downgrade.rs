@@ -4,15 +4,16 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_cli_base::consequences::{self, Loss};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::levels::levels;
+use ottla_cli_base::output::{Report, print};
+use ottla_cli_base::{Reporting, confirm, say};
 use ottla_client::ClientError;
 use ottla_metadata::feature::Feature;
 use serde::Serialize;
 
-use super::upgrade::{Change, levels, set_level};
-use crate::consequences::{self, Loss};
-use crate::dry_run::DryRun;
-use crate::output::{Report, print};
-use crate::{Reporting, confirm, say};
+use super::upgrade::{Change, set_level};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

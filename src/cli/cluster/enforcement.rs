@@ -10,9 +10,9 @@ use ottla_metadata::acl::Operation;
 use ottla_security::access::{AccessStatus, Denial};
 use serde::Serialize;
 
-use crate::access;
-use crate::consequences::{Consequence, Loss};
-use crate::output::{Table, counted, joined, printable};
+use ottla_cli_base::access;
+use ottla_cli_base::consequences::{Consequence, Loss};
+use ottla_cli_base::output::{Table, counted, joined, printable};
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Enforcement {

@@ -11,6 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_cli_base::credentials::Credentials;
+use ottla_cli_base::output::{OutputFormat, Report, print, printable};
+use ottla_cli_base::{say, value};
 use ottla_client::{Client, ClientError, HostPort, Security, if_denied, message};
 use ottla_telemetry::problems::{Code, Problem};
 use ottla_wire::error_code::ErrorCode;
@@ -18,9 +21,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::view::{Verdict, View};
-use crate::credentials::Credentials;
-use crate::output::{OutputFormat, Report, print, printable};
-use crate::{problems, say, value};
+use crate::problems;
 
 /// The interval between checks with `--wait`.
 const PAUSE: Duration = Duration::from_millis(200);

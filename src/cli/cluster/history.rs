@@ -6,6 +6,8 @@ mod table;
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_cli_base::output::print;
+use ottla_cli_base::{Reporting, facts, value};
 use ottla_client::{Link, Topics, message, told};
 use ottla_telemetry::clock;
 use ottla_telemetry::history::{Entry, Query, RESOURCE_PREFIX, STEP_MS, Scope, Span};
@@ -13,8 +15,7 @@ use ottla_wire::error_code::ErrorCode;
 use tokio::task::JoinSet;
 
 use self::report::History;
-use crate::output::print;
-use crate::{Reporting, facts, group, value};
+use crate::group;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -20,16 +20,16 @@ mod warnings;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{OutputFormat, print};
+use ottla_cli_base::say;
+use ottla_cli_base::value::KeyValue;
 
 use self::directory::Directory;
 use self::keys::Keys;
 use self::layout::Host;
 use self::report::Outcome;
 use self::steps::Run;
-use crate::dry_run::DryRun;
-use crate::output::{OutputFormat, print};
-use crate::say;
-use crate::value::KeyValue;
 
 const NEW_NODES: &str = "The new nodes (by default, like the node before)";
 const OWN_AUTHORITY: &str = "Your own certificate authority";

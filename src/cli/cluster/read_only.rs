@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, print, printable};
+use ottla_cli_base::{Reporting, confirm, say};
 use ottla_client::mirror::Order;
 use ottla_metadata::mirror::MirrorState;
 use serde::Serialize;
 
-use crate::dry_run::DryRun;
 use crate::mirror::site;
-use crate::output::{Report, print, printable};
-use crate::{Reporting, confirm, say};
 
 const SUCCESSOR: &str = "warning: this cluster cannot know whether its standby has been promoted. If it has, clients could write \
     to both clusters, and one of them would lose its new records. Check with `ottla mirror status` at the standby, and run \

@@ -3,15 +3,18 @@
 mod report;
 
 use anyhow::{Result, ensure};
+use ottla_cli_base::output::print_with;
 pub use ottla_client::offline::restore::{
     BackupContent, FoundBackup, Progress, RestoreOutcome, RestoreReport, RestoreRequest,
     RestoredTopic,
 };
 
+use ottla_cli_base::output::OutputFormat;
+use ottla_cli_base::say;
+use ottla_cli_base::value::bytes;
+
+use crate::Server;
 use crate::node::Start;
-use crate::output::{OutputFormat, print};
-use crate::value::bytes;
-use crate::{Server, say};
 
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
@@ -95,5 +98,9 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
     let outcome = (server.restore_cluster)(&request, |done, all| {
         say(&format!("{} of {} are downloaded", bytes(done), bytes(all)));
     })?;
-    print(&outcome, options.output.or_json(options.json))
+    print_with(
+        &outcome,
+        options.output.or_json(options.json),
+        report::write_table,
+    )
 }

@@ -1,12 +1,12 @@
 //! `ottla cluster status`: the cluster now, or with `--watch` as it changes.
 
 use anyhow::Result;
+use ottla_cli_base::output::print;
+use ottla_cli_base::watch::watch;
+use ottla_cli_base::{Reporting, embedded};
 use ottla_telemetry::facts::is_expired_certificate;
 
 use super::view::View;
-use crate::output::print;
-use crate::watch::watch;
-use crate::{Reporting, embedded};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

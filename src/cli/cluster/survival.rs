@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use ottla_balance::survival::{Members, outages};
+use ottla_cli_base::output::Table;
+use ottla_cli_base::{access, facts};
 use ottla_client::{Client, Cluster, Metadata};
 use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
-use crate::output::Table;
 use crate::quorum::Quorum;
 use crate::reassign::broker_ids;
-use crate::{access, facts};
 
 /// The most partitions and topics that the JSON names for one loss.
 const NAMES_MAX: usize = 100;

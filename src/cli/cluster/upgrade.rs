@@ -8,20 +8,20 @@
 
 use std::io::{self, Write};
 
-use anyhow::{Context as _, Result, bail};
-use ottla_client::{Answer, Client, Topics};
+use anyhow::{Result, bail};
+use ottla_cli_base::confirm::Consent;
+use ottla_cli_base::levels::{levels, levels_in, versions_request};
+use ottla_cli_base::output::{Report, print};
+use ottla_cli_base::{Reporting, say};
+use ottla_client::{Client, Topics};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::record::{FEATURE, FEATURE_MAX};
-use ottla_wire::messages::api_versions::ApiVersionsRequest;
 use ottla_wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
 use super::enforcement::Enforcement;
 use crate::acl::dormant;
-use crate::confirm::Consent;
-use crate::output::{Report, print};
-use crate::{Reporting, say};
 
 /// Kafka's codes for the ways to change a level.
 #[derive(Clone, Copy)]
@@ -57,51 +57,6 @@ struct Upgrade {
     dry_run: bool,
     /// Set if this upgrade starts to enforce an authorizer.
     enforcement: Option<Enforcement>,
-}
-
-/// The cluster's feature level, and the highest one that the broker supports.
-pub(crate) async fn levels(client: &mut Client) -> Result<(i16, i16)> {
-    reported_levels(client).await?.with_context(|| {
-        format!("the broker does not report the feature {FEATURE}, so it is not an ottla broker: check --bootstrap")
-    })
-}
-
-/// Whether the cluster has the feature. A Kafka cluster has none.
-pub(crate) async fn supports(client: &mut Client, feature: Feature) -> Result<bool> {
-    let levels = reported_levels(client).await?;
-    Ok(levels.is_some_and(|(level, _)| level >= feature.level().cast_signed()))
-}
-
-/// A cluster gets its first level when all of its founders have registered. Kafka has no levels.
-pub(super) async fn awaits_first_level(client: &mut Client) -> Result<bool> {
-    Ok(matches!(reported_levels(client).await?, Some((0, _))))
-}
-
-async fn reported_levels(client: &mut Client) -> Result<Option<(i16, i16)>> {
-    levels_in(&client.call_any(&versions_request()).await?)
-}
-
-fn versions_request() -> ApiVersionsRequest<'static> {
-    ApiVersionsRequest {
-        client_software_name: "ottla".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-        ..ApiVersionsRequest::default()
-    }
-}
-
-fn levels_in(answer: &Answer<ApiVersionsRequest<'_>>) -> Result<Option<(i16, i16)>> {
-    let versions = answer.decode()?;
-    answer.check(versions.error_code)?;
-    let mut supported = versions.supported_features.iter();
-    let Some(supported) = supported.find(|feature| feature.name == FEATURE) else {
-        return Ok(None);
-    };
-    let mut finalized = versions.finalized_features.iter();
-    let finalized = finalized.find(|feature| feature.name == FEATURE);
-    Ok(Some((
-        finalized.map_or(0, |feature| feature.max_version_level),
-        supported.max_version,
-    )))
 }
 
 /// Fails if the live brokers support different levels.

@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::facts;
+use ottla_cli_base::output::{Report, Table, joined, optional, printable};
 use ottla_client::{Client, ClientError, Cluster, Metadata, Topics};
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::problems::{Code, Listing, Problem, Severity};
@@ -18,14 +20,12 @@ use serde::Serialize;
 use super::damage::Damage;
 use super::disks::{self, BadDirectory};
 use super::survival::Survival;
-use super::upgrade;
 use crate::broker::liveness::UNREACHABLE;
 use crate::leaderless::{self, Leaderless};
-use crate::output::{Report, Table, joined, optional, printable};
 use crate::problems::{self, Reported};
 use crate::quorum::{self, NoLeader, Quorum};
+use crate::reassign;
 use crate::topic::{MIN_INSYNC_REPLICAS, described, min_insync_replicas};
-use crate::{facts, reassign};
 
 const HIDDEN_ERRORS: &str =
     "some problems concern topics or groups that you may not describe, so ask an administrator";
@@ -116,7 +116,7 @@ impl View {
 
     pub(super) async fn query(client: &mut Client) -> Result<Self> {
         // This comes first, so that the brokers include every founder that the level implies.
-        let awaits_founders = upgrade::awaits_first_level(client).await?;
+        let awaits_founders = ottla_cli_base::levels::awaits_first_level(client).await?;
         let mut cluster = client.cluster().await?;
         let mut metadata = client.metadata(Topics::All).await?;
         let mut lost_majority = None;

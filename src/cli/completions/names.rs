@@ -12,15 +12,16 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::{Arg, ArgMatches, Command, FromArgMatches as _};
+use ottla_cli_base::Connect;
+use ottla_cli_base::credentials::Credentials;
+use ottla_cli_base::output::Stdout;
+use ottla_cli_base::profile::{Store, expand_home};
+use ottla_cli_base::registry_location::Location;
 use ottla_client::{Client, HostPort, Topics};
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 
-use crate::credentials::Credentials;
 use crate::line::{Line, has_argument};
-use crate::output::Stdout;
-use crate::profile::{Store, expand_home};
-use crate::registry_location::Location;
-use crate::{Connect, target};
+use crate::target;
 
 /// The first argument with which the scripts call the program. Clap does not know it, so that it is
 /// not completed itself.
@@ -107,7 +108,7 @@ fn of_cluster(kind: Kind, root: &Command, line: &Line, matches: ArgMatches) -> R
     let security = credentials.security()?;
     // With half of the time for each answer, one dead broker does not hide the others.
     let mut client = Client::new(brokers.cloned().collect(), WITHIN / 2, security);
-    let runtime = crate::runtime()?;
+    let runtime = ottla_cli_base::runtime()?;
     let mut names = Vec::new();
     let lookup = async {
         if kind != Kind::Subject {

@@ -14,9 +14,9 @@ use ottla_security::tls::{Cause, ClientTls};
 use reqwest::StatusCode;
 use reqwest::redirect::Policy;
 
-use crate::login;
-use crate::output::printable;
-use crate::profile::Profile;
+use ottla_cli_base::login;
+use ottla_cli_base::output::printable;
+use ottla_cli_base::profile::Profile;
 
 const PAGE_BYTES_MAX: usize = 1 << 30;
 

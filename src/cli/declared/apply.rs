@@ -4,6 +4,10 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail, ensure};
+use ottla_cli_base::output::{counted, joined, print};
+use ottla_cli_base::registry_location::Location;
+use ottla_cli_base::stops::Stops;
+use ottla_cli_base::{Reporting, confirm, consequences, say, share};
 use ottla_client::{Client, RETRY_BACKOFF};
 use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
 use ottla_platform::collect::CollectTree as _;
@@ -19,12 +23,8 @@ use super::shown::Shown;
 use super::state::{Declared, Id, Observed};
 use super::undeclared::Undeclared;
 use super::{files, losses, settings, usage};
-use crate::group::share;
-use crate::output::{counted, joined, print};
+use crate::queue;
 use crate::reassign::Moving;
-use crate::registry_location::Location;
-use crate::stops::Stops;
-use crate::{Reporting, confirm, consequences, queue, say};
 
 /// The cluster differs from the files. The differences have been printed.
 #[derive(Debug, thiserror::Error)]

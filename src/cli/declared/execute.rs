@@ -4,6 +4,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_cli_base::configs::{self, Change, Kind};
+use ottla_cli_base::say;
+use ottla_cli_base::share::{self, Start};
 use ottla_client::{Client, ClientError, message, told};
 use ottla_config::Secret;
 use ottla_encoding::registry::{Registry, segment};
@@ -20,10 +23,8 @@ use super::files;
 use super::observe::Cluster;
 use super::plan::{Action, Step};
 use super::state::{Caller, Declared, Id, REGISTRY, Topic, Version};
-use crate::configs::{self, Change, Kind};
-use crate::group::share::{self, Start};
 use crate::reassign::{self, Moving};
-use crate::{acl, queue, quota, say, topic, user};
+use crate::{acl, queue, quota, topic, user};
 
 /// The most ACLs in one request.
 const ACLS_MAX: usize = 1000;

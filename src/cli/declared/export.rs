@@ -6,6 +6,9 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use ottla_cli_base::output::{Stdout, classify, counted};
+use ottla_cli_base::registry_location::Location;
+use ottla_cli_base::{Connect, say};
 use ottla_config::share::DEAD_LETTER_TOPIC;
 use ottla_platform::collect::CollectTree as _;
 
@@ -13,9 +16,6 @@ use super::observe::{Cluster, is_unsupported};
 use super::owned::Section;
 use super::render;
 use super::state::{Declared, Observed, State};
-use crate::output::{Stdout, classify, counted};
-use crate::registry_location::Location;
-use crate::{Connect, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

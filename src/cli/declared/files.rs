@@ -5,12 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_cli_base::say;
+use ottla_cli_records::schema;
 use ottla_config::Secret;
 use ottla_security::files::read_secret;
 
 use super::parse::{self, File};
 use super::state::{Declared, Password};
-use crate::{say, schema};
 
 pub(super) fn load(paths: &[PathBuf]) -> Result<Declared> {
     let mut files = Vec::new();

@@ -3,6 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_cli_base::consequences::{Consequence, Loss};
+use ottla_cli_base::extent;
+use ottla_cli_base::output::counted;
 use ottla_client::Client;
 use ottla_metadata::acl::Acl;
 use ottla_telemetry::listing::listed;
@@ -10,11 +13,8 @@ use ottla_telemetry::listing::listed;
 use super::plan::{Action, Effect, Plan, Step};
 use super::state::{Id, Observed};
 use crate::acl::loss;
-use crate::consequences::{Consequence, Loss};
-use crate::output::counted;
 use crate::reassign::{Moving, dropped_by_factor};
 use crate::topic::expiry::{self, Edit, Level};
-use crate::topic::extent;
 
 pub(super) async fn of_plan(
     client: &mut Client,

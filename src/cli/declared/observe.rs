@@ -7,6 +7,9 @@ mod subjects;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::registry_location::Location;
+use ottla_cli_base::{Connect, access, share};
 use ottla_client::{Client, ClientError, Topics};
 use ottla_config::security::AuthorizerConfig;
 use ottla_encoding::registry::{Refusal, Registry};
@@ -21,11 +24,8 @@ use super::settings;
 use super::state::{Caller, ClusterName, Declared, Id, Observed, Topic};
 use crate::acl::dormant::GroupSupport;
 use crate::acl::letters::Letters;
-use crate::configs::{self, Kind};
-use crate::group::share;
 use crate::queue::{SIZE_SETTING, partitions_of, required_prefix};
-use crate::registry_location::Location;
-use crate::{Connect, access, acl, quota, reassign, topic, user};
+use crate::{acl, quota, reassign, topic, user};
 
 const NO_BROKER: &str = "the cluster lists no live broker";
 const DEFAULT_SIZE_SETTING: &str = "message.max.bytes";

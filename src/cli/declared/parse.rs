@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum as _;
+use ottla_cli_base::configs::warning_on_retention;
 use ottla_config::TopicConfig;
 use ottla_encoding::registry::Stored;
 use ottla_metadata::credential::ScramHash;
@@ -20,7 +21,6 @@ use super::document::{self, Node, is_same_key};
 use super::owned::{self, Section};
 use super::settings;
 use super::state::{Declared, Id, Password, REGISTRY, Settings, Topic};
-use crate::configs::warning_on_retention;
 
 pub(super) use self::acls::RESOURCES;
 

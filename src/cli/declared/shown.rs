@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use ottla_cli_base::output::{Report, joined, printable};
 use serde::Serialize;
 
 use super::plan::{Edit, Effect, Plan, Risk};
@@ -10,7 +11,6 @@ use super::settings;
 use super::state::{ClusterName, Declared, Id};
 use super::undeclared::Undeclared;
 use super::usage::Usage;
-use crate::output::{Report, joined, printable};
 
 #[derive(Serialize)]
 pub(super) struct Shown<'a> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::Result;
+use ottla_cli_base::{extent, value};
 use ottla_client::{Client, Topics};
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
@@ -12,8 +13,7 @@ use serde::Serialize;
 use super::plan::{Action, Plan};
 use super::state::Id;
 use crate::group::list::readers_by_topic;
-use crate::topic::extent;
-use crate::{log_dirs, value};
+use crate::log_dirs;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Usage {

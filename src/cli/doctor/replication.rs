@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_cli_base::output::joined;
 use ottla_client::{Metadata, Topic};
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 
 use super::report::{Check, Notes};
-use crate::output::joined;
 
 /// The fewest replicas that a partition of the topic has.
 fn factor(topic: &Topic) -> Option<usize> {

@@ -8,8 +8,8 @@ use std::io::{self, Write};
 use ottla_telemetry::problems::{Code, Listing, Problem};
 use serde::{Serialize, Serializer};
 
-use crate::output::{Report, joined, printable};
-use crate::value::rfc3339;
+use ottla_cli_base::output::{Report, joined, printable};
+use ottla_cli_base::value::rfc3339;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Check {

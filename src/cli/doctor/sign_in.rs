@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use ottla_cli_base::login::{Console, ConsoleUrl, Trust};
 use ottla_client::{Cluster, Security};
 use ottla_config::key::list_items;
 use tokio::task::JoinSet;
 
 use super::report::{Check, Notes};
-use crate::login::{Console, ConsoleUrl, Trust};
 
 const URLS: &str = "oidc.console.url";
 const CONSOLE: &str = "http.console";

@@ -5,6 +5,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::facts;
 use ottla_client::{Client, ClientError, HostPort, Topics};
 use ottla_telemetry::clock;
 use ottla_telemetry::facts::{IDENTITY, Identity, MACHINE, Machine};
@@ -17,9 +19,7 @@ use super::machine::{self, Reading};
 use super::report::{Check, Notes};
 use super::sign_in::Entry;
 use super::{reason, replication};
-use crate::cluster::upgrade;
-use crate::configs::{self, Kind};
-use crate::{facts, log_dirs};
+use crate::log_dirs;
 
 /// A name that takes longer to resolve counts as unknown.
 const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
@@ -99,7 +99,7 @@ impl Visit {
         let no_topics = std::collections::BTreeMap::new();
         let dirs = log_dirs::query(&client, &[self.id], Some(&no_topics)).await;
         machine::space(&dirs, &mut notes);
-        let levels = upgrade::levels(&mut client).await.ok();
+        let levels = ottla_cli_base::levels::levels(&mut client).await.ok();
         setup.can_upgrade = levels.map(|(level, highest)| level < highest);
         (notes, setup, entry)
     }

@@ -10,6 +10,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::inspect::inspect;
+use ottla_cli_base::say;
 use ottla_client::{Client, ClientError, GroupTopic, Speaker, commit_request, read_committed};
 use ottla_config::group::ADDED_PARTITIONS_MEMBER;
 use ottla_metadata::GROUP_TOPIC;
@@ -18,8 +20,7 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 use tokio::time::{Instant, sleep};
 
-use super::inspect::inspect;
-use crate::{coordinators, say};
+use crate::coordinators;
 
 /// The coordinator's broker may hear of the new partitions a moment later than this command.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);

@@ -4,16 +4,16 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::configs::{self, Change, Entry, Kind};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::inspect::inspect;
+use ottla_cli_base::output::{Report, Table, optional, print};
+use ottla_cli_base::value::KeyValue;
+use ottla_cli_base::{Reporting, say, share};
 use ottla_client::Client;
 use serde::Serialize;
 
-use super::inspect::inspect;
-use super::share;
-use crate::configs::{self, Change, Entry, Kind};
-use crate::dry_run::DryRun;
-use crate::output::{Report, Table, optional, print};
-use crate::value::KeyValue;
-use crate::{Reporting, queue, say};
+use crate::queue;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {

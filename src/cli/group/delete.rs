@@ -3,6 +3,12 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail, ensure};
+use ottla_cli_base::consequences::{self, Consequence, Loss, amount, survey};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::inspect::inspect;
+use ottla_cli_base::output::{Report, Table, print, printable};
+use ottla_cli_base::selection::compile;
+use ottla_cli_base::{Reporting, access, confirm, say};
 use ottla_client::{Client, if_denied, message};
 use ottla_platform::shell::command_for;
 use ottla_telemetry::listing::listed;
@@ -10,13 +16,7 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::delete_groups::DeleteGroupsRequest;
 use serde::Serialize;
 
-use super::inspect::inspect;
 use super::list;
-use crate::consequences::{self, Consequence, Loss, amount, survey};
-use crate::dry_run::DryRun;
-use crate::output::{Report, Table, print, printable};
-use crate::topic::selection::compile;
-use crate::{Reporting, access, confirm, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::consequences::{self, Loss};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::inspect::{inspect, no_such_group, offsets};
+use ottla_cli_base::output::{Report, Table, counted, optional, print};
+use ottla_cli_base::{Reporting, confirm, share};
 use ottla_client::{Client, CommitOutcomes, CommittedOffsets};
 use ottla_platform::collect::CollectTree as _;
 use ottla_platform::shell::command_for;
@@ -13,13 +18,7 @@ use ottla_wire::messages::offset_delete::{
 };
 use serde::Serialize;
 
-use super::inspect::{inspect, no_such_group, offsets};
 use super::scope::TopicScope;
-use super::share;
-use crate::consequences::{self, Loss};
-use crate::dry_run::DryRun;
-use crate::output::{Report, Table, counted, optional, print};
-use crate::{Reporting, confirm};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -99,7 +98,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
             let topic = &scope.topic;
             let finding = format!("group {group} has no offsets in {topic}");
             let advice = format!("`{}` shows them", command_for("group describe", group, ""));
-            return Err(crate::access::no_offsets(&mut client, &finding, &advice).await);
+            return Err(ottla_cli_base::access::no_offsets(&mut client, &finding, &advice).await);
         }
     }
     let message = format!(

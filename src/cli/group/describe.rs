@@ -8,16 +8,16 @@ mod watched;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
+use ottla_cli_base::inspect::{Assigned, Group, inspect, no_such_group};
+use ottla_cli_base::output::print;
+use ottla_cli_base::share::{self, Counts};
+use ottla_cli_base::{Reporting, say};
 use ottla_client::{At, Client, CommittedOffsets, Isolation, message};
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::ahead::{self, Ahead, Position, Survey};
-use super::inspect::{Assigned, Group, inspect, no_such_group};
-use super::share::{self, Counts};
-use crate::output::print;
-use crate::{Reporting, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -132,7 +132,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         say(&format!("warning: {warning}"));
     }
     if !groups.is_empty() {
-        crate::access::note_hidden(&mut client, "topics").await;
+        ottla_cli_base::access::note_hidden(&mut client, "topics").await;
         let description = Description {
             groups,
             sections: options.sections(),
@@ -321,13 +321,6 @@ async fn progress(
         Progress::of(group, key, committed, end)
     });
     rows.collect()
-}
-
-impl Assigned {
-    fn keys(&self) -> impl Iterator<Item = (String, i32)> {
-        let topic = |&partition| (self.topic.clone(), partition);
-        self.partitions.iter().map(topic)
-    }
 }
 
 /// A log's end offset, or the partition's error. The error is `None` if the leader could not be

@@ -4,14 +4,14 @@
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::inspect::{self, share_group};
+use ottla_cli_base::output::{Report, print, printable};
+use ottla_cli_base::{Reporting, access};
 use ottla_client::Said;
 use ottla_platform::shell::command_for;
 use serde::{Deserialize, Serialize};
 
-use super::inspect::{self, share_group};
 use super::scope::TopicScope;
-use crate::output::{Report, print, printable};
-use crate::{Reporting, access};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -34,9 +34,9 @@ pub(super) struct Export {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Exported {
     pub(super) topic: String,
-    #[serde(deserialize_with = "crate::input_file::whole")]
+    #[serde(deserialize_with = "ottla_cli_base::input_file::whole")]
     pub(super) partition: i32,
-    #[serde(deserialize_with = "crate::input_file::whole")]
+    #[serde(deserialize_with = "ottla_cli_base::input_file::whole")]
     pub(super) offset: i64,
 }
 

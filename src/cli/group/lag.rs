@@ -3,13 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_cli_base::{say, share};
 use ottla_client::{At, Client, ClientError, CommittedOffsets, Isolation};
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use tokio::task::JoinSet;
-
-use super::share;
-use crate::say;
 
 /// The end offset of each log, or the partition's error.
 pub(super) type Ends = BTreeMap<(String, i32), Result<i64, ErrorCode>>;

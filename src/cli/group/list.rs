@@ -4,18 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use anyhow::{Result, bail, ensure};
+use ottla_cli_base::inspect::inspect;
+use ottla_cli_base::output::{Report, Table, optional, print};
+use ottla_cli_base::value::one_of;
+use ottla_cli_base::{Reporting, access, share};
 use ottla_client::{Client, ClientError, CommittedOffsets};
 use ottla_metadata::GROUP_TOPIC;
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 use serde::Serialize;
 
 use super::ahead::{self, Position, Survey};
-use super::inspect::inspect;
-use super::{lag, share};
+use super::lag;
+use crate::coordinators;
 use crate::coordinators::Listing;
-use crate::output::{Report, Table, optional, print};
-use crate::value::one_of;
-use crate::{Reporting, access, coordinators};
 
 /// The states that groups can be in, as brokers spell them.
 const STATES: &[&str] = &[

@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_cli_base::input_file;
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 
 use super::export::Export;
-use crate::input_file;
 
 /// Each takes a few hundred bytes of memory, however short its line is.
 const ROWS_MAX: usize = 500_000;

@@ -18,6 +18,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::inspect::{inspect, no_such_group};
+use ottla_cli_base::output::print;
+use ottla_cli_base::share::{self, SharePartitions};
+use ottla_cli_base::stops::Stops;
+use ottla_cli_base::{Reporting, embedded, say};
 use ottla_client::{Client, message, printable};
 use ottla_config::share::DEAD_LETTER_TOPIC;
 use ottla_platform::shell::command_for;
@@ -26,12 +32,6 @@ use self::bookmark::Bookmark;
 use self::letter::Letter;
 use self::logs::{Logs, Place, Record};
 use self::report::Redriven;
-use super::inspect::{inspect, no_such_group};
-use super::share::{self, SharePartitions};
-use crate::configs::{self, Kind};
-use crate::output::print;
-use crate::stops::Stops;
-use crate::{Reporting, embedded, say};
 
 /// The bookmark is saved after this many letters. A run that is killed repeats at most this many.
 const LETTERS_PER_SAVE: usize = 100;

@@ -12,6 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::consequences::{self, Consequence, Loss};
+use ottla_cli_base::inspect::{inspect, offsets};
+use ottla_cli_base::output::{OutputFormat, Report, Table, counted, optional, print};
+use ottla_cli_base::{Reporting, dry_run, say, share};
 use ottla_client::{At, Client, CommittedOffsets, Isolation, ListedOffsets, Metadata, Topics};
 use ottla_platform::collect::CollectTree as _;
 use ottla_platform::shell::{command_for, last_arguments};
@@ -20,12 +24,7 @@ use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use self::goal::{Goal, GoalFlags, Known};
-use super::inspect::{inspect, offsets};
 use super::scope::TopicScope;
-use super::share;
-use crate::consequences::{self, Consequence, Loss};
-use crate::output::{OutputFormat, Report, Table, counted, optional, print};
-use crate::{Reporting, dry_run, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -236,7 +235,7 @@ async fn partitions(
     };
     if names.is_empty() {
         let finding = format!("group {group} has no offsets");
-        return Err(crate::access::no_offsets(
+        return Err(ottla_cli_base::access::no_offsets(
             client,
             &finding,
             "check its name, or name a topic with --topic",
@@ -250,7 +249,7 @@ async fn partitions(
         );
     }
     if wants_all {
-        crate::access::note_hidden(client, "topics").await;
+        ottla_cli_base::access::note_hidden(client, "topics").await;
     }
     let names: Vec<String> = names.into_iter().cloned().collect();
     let requested = Topics::Named {

@@ -2,9 +2,10 @@
 
 use std::io::{self, Write};
 
+use ottla_cli_base::inspect::{Assigned, Member};
+use ottla_cli_base::output::{Report, Table, joined, optional};
+
 use super::describe::{Description, GroupDescription, Progress};
-use super::inspect::{Assigned, Member};
-use crate::output::{Report, Table, joined, optional};
 
 impl Report for Description {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {

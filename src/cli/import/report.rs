@@ -2,74 +2,73 @@
 
 use std::io::{self, Write};
 
-use super::ImportReport;
-use crate::output::{Report, Table, printable};
-use crate::value::{bytes, cell_bytes};
+use ottla_cli_base::output::{Table, printable};
+use ottla_cli_base::value::{bytes, cell_bytes};
 
-impl Report for ImportReport {
-    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        let mut table = Table::new(&["TOPIC", "ID", "PARTITIONS", "LOCAL-REPLICAS", "LOCAL-SIZE"]);
-        for topic in &self.topics {
-            table.row([
-                &topic.name,
-                &topic.id,
-                &topic.partitions,
-                &topic.local_replicas,
-                &cell_bytes(topic.local_bytes),
-            ]);
-        }
-        table.write(out)?;
-        writeln!(
-            out,
-            "\nCluster:   {}, node {}",
-            printable(&self.cluster_id),
-            self.node
-        )?;
-        writeln!(
-            out,
-            "Metadata:  epoch {}, offset {}, from {}",
-            self.metadata_epoch,
-            self.metadata_offset,
-            printable(&self.metadata_directory)
-        )?;
-        writeln!(
-            out,
-            "Import id: {} (it must be the same on every node)",
-            self.import_id
-        )?;
-        writeln!(
-            out,
-            "Segments:  {} linked, {} copied",
-            bytes(self.linked_bytes),
-            bytes(self.copied_bytes)
-        )?;
-        writeln!(
-            out,
-            "Settings:  {}\nACLs:      {}\nQuotas:    {}\nUsers:     {}\n",
-            self.settings,
-            self.acls,
-            self.quotas,
-            self.users.len()
-        )?;
-        for finding in &self.left_out {
-            writeln!(out, "left out: {}", printable(&finding.to_string()))?;
-        }
-        for warning in &self.warnings {
-            writeln!(out, "warning: {}", printable(warning))?;
-        }
-        if self.done {
-            writeln!(
-                out,
-                "Node {} is imported. Once all nodes are, run `ottla node start` with the node's flags.",
-                self.node
-            )?;
-        } else if self.refused.is_empty() {
-            writeln!(
-                out,
-                "Node {} can be imported. This was a dry run, and nothing was written.",
-                self.node
-            )?;
-        }
-        Ok(())
+use super::ImportReport;
+
+pub(super) fn write_table(report: &ImportReport, out: &mut dyn Write) -> io::Result<()> {
+    let mut table = Table::new(&["TOPIC", "ID", "PARTITIONS", "LOCAL-REPLICAS", "LOCAL-SIZE"]);
+    for topic in &report.topics {
+        table.row([
+            &topic.name,
+            &topic.id,
+            &topic.partitions,
+            &topic.local_replicas,
+            &cell_bytes(topic.local_bytes),
+        ]);
     }
+    table.write(out)?;
+    writeln!(
+        out,
+        "\nCluster:   {}, node {}",
+        printable(&report.cluster_id),
+        report.node
+    )?;
+    writeln!(
+        out,
+        "Metadata:  epoch {}, offset {}, from {}",
+        report.metadata_epoch,
+        report.metadata_offset,
+        printable(&report.metadata_directory)
+    )?;
+    writeln!(
+        out,
+        "Import id: {} (it must be the same on every node)",
+        report.import_id
+    )?;
+    writeln!(
+        out,
+        "Segments:  {} linked, {} copied",
+        bytes(report.linked_bytes),
+        bytes(report.copied_bytes)
+    )?;
+    writeln!(
+        out,
+        "Settings:  {}\nACLs:      {}\nQuotas:    {}\nUsers:     {}\n",
+        report.settings,
+        report.acls,
+        report.quotas,
+        report.users.len()
+    )?;
+    for finding in &report.left_out {
+        writeln!(out, "left out: {}", printable(&finding.to_string()))?;
+    }
+    for warning in &report.warnings {
+        writeln!(out, "warning: {}", printable(warning))?;
+    }
+    if report.done {
+        writeln!(
+            out,
+            "Node {} is imported. Once all nodes are, run `ottla node start` with the node's flags.",
+            report.node
+        )?;
+    } else if report.refused.is_empty() {
+        writeln!(
+            out,
+            "Node {} can be imported. This was a dry run, and nothing was written.",
+            report.node
+        )?;
+    }
+    Ok(())
 }

@@ -3,14 +3,14 @@
 use std::io::Read;
 
 use anyhow::{Context, Result, bail};
+use ottla_cli_base::output::optional;
+use ottla_cli_base::value::rfc3339;
+use ottla_cli_records::consume::json::ContentJson;
 use ottla_storage::batch::{BatchHeader, BatchView, HEADER_SIZE, TimestampType};
 use ottla_storage::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
 use serde::Serialize;
 
 use super::sink::{Line, Sink};
-use crate::consume::json::ContentJson;
-use crate::output::optional;
-use crate::value::rfc3339;
 
 /// The maximum decompressed size of one batch.
 const RECORDS_SIZE_MAX: usize = 256 * 1024 * 1024;

@@ -1,12 +1,12 @@
 //! The indexes of a segment.
 
 use anyhow::{Context as _, Result};
+use ottla_cli_base::value::rfc3339;
 use ottla_storage::Offset;
 use ottla_storage::index::{AbortedTransaction, OffsetIndexBytes, TimeIndexBytes};
 use serde::Serialize;
 
 use super::sink::{Line, Sink};
-use crate::value::rfc3339;
 
 #[derive(Serialize)]
 struct OffsetLine {

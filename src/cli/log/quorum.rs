@@ -1,6 +1,7 @@
 //! The files of the metadata quorum: segments of its log, and snapshots.
 
 use anyhow::{Result, bail};
+use ottla_cli_base::output::optional;
 use ottla_metadata::record::Entry;
 use ottla_metadata::snapshot as image;
 use ottla_raft::inspect::{self, Item, Membership, Payload};
@@ -8,7 +9,6 @@ use ottla_raft::{LogIndex, Term};
 use serde::Serialize;
 
 use super::sink::{Line, Sink};
-use crate::output::optional;
 
 #[derive(Serialize)]
 struct FrameLine {

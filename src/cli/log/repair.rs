@@ -7,16 +7,16 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_cli_base::consequences::{self, Loss};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, Table, joined, optional, print, printable};
+use ottla_cli_base::{Reporting, confirm, say};
 use ottla_client::{Client, ClientError, Metadata, told};
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::messages::repair_logs::{RepairLogsRequest, RepairLogsRequestTopic};
 use serde::Serialize;
 
-use crate::consequences::{self, Loss};
-use crate::dry_run::DryRun;
-use crate::output::{Report, Table, joined, optional, print, printable};
 use crate::replica_logs::{self, Offsets, ReplicaLog, State, unanswered};
-use crate::{Reporting, confirm, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

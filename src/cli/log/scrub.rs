@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::output::{Report, Table, joined, optional, print};
+use ottla_cli_base::value::cell_bytes;
+use ottla_cli_base::{Reporting, say};
 use ottla_client::{Client, ClientError, Link, Metadata, told};
 use ottla_platform::shell::command_for;
 use ottla_wire::messages::describe_logs::{DescribeLogsRequest, ScrubPass};
@@ -14,10 +17,7 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::output::{Report, Table, joined, optional, print};
 use crate::replica_logs::{self, ReplicaLog, unanswered};
-use crate::value::cell_bytes;
-use crate::{Reporting, say};
 
 /// The interval between checks of whether a scrub has finished.
 const PAUSE: Duration = Duration::from_millis(250);

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use crate::output::{OutputFormat, Stdout, classify, printable};
+use ottla_cli_base::output::{OutputFormat, Stdout, classify, printable};
 
 /// One line of a dump.
 pub(super) trait Line: Serialize {

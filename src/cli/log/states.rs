@@ -1,6 +1,8 @@
 //! The small files of a data directory: producers, the journal, checkpoints, identities.
 
 use anyhow::{Context, Result, bail};
+use ottla_cli_base::output::optional;
+use ottla_cli_base::value::rfc3339;
 use ottla_storage::journal::{DecodeError, Entry, Records, decode_header};
 use ottla_storage::producer_state::ProducerStates;
 use ottla_storage::time::WallMillis;
@@ -11,8 +13,6 @@ use ottla_storage::{
 use serde::Serialize;
 
 use super::sink::{Line, Sink};
-use crate::output::optional;
-use crate::value::rfc3339;
 
 #[derive(Serialize)]
 struct ProducerLine {

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::output::{Report, Table, optional, print};
+use ottla_cli_base::value::cell_bytes;
+use ottla_cli_base::{Reporting, block_on};
 use ottla_storage::fs::{Fs, StdFs};
 use serde::Serialize;
 
 use super::scrub;
-use crate::output::{Report, Table, optional, print};
 use crate::replica_logs::Offsets;
-use crate::value::cell_bytes;
-use crate::{Reporting, block_on};
 
 /// Where a data directory holds the quorum's files.
 const QUORUM_DIRECTORY: &str = "raft";

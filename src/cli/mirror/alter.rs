@@ -121,7 +121,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     choices.apply(&mut options);
     undo.apply(&mut options);
     if options == before && secret.is_none() {
-        crate::say("note: the mirror already has these options");
+        ottla_cli_base::say("note: the mirror already has these options");
     }
     mirror
         .change(&Order::Alter { options, secret }, "altered")

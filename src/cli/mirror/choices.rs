@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
+use ottla_cli_base::{credentials, value};
 use ottla_metadata::mirror::{MirrorOptions, SourceSecret};
 
 use super::source_config;
-use crate::{credentials, value};
 
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]

@@ -1,6 +1,8 @@
 //! `ottla mirror delete`.
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::{confirm, consequences, say};
 use ottla_client::mirror::{MirrorStatus, Order};
 use ottla_client::{Client, told};
 use ottla_platform::shell::command_for;
@@ -8,8 +10,7 @@ use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 
 use super::{Named, counted, find, send};
-use crate::dry_run::DryRun;
-use crate::{confirm, consequences, say, topic};
+use crate::topic;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -47,7 +48,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
         )
     };
     if !topics.is_empty() {
-        consequences::announce(topic::extent::of_deletion(&client, &topics).await);
+        consequences::announce(ottla_cli_base::extent::of_deletion(&client, &topics).await);
     }
     if options.dry_run.is_on {
         return options.dry_run.would(

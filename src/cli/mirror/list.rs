@@ -3,6 +3,8 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::Reporting;
+use ottla_cli_base::output::{Report, Table, joined, optional, print};
 use ottla_client::mirror::MirrorStatus;
 use serde::Serialize;
 
@@ -10,8 +12,6 @@ use super::progress::{
     Lag, drop_unconfirmed_lags, partitions, seconds, state_name, unhealthy_reason,
 };
 use super::{explain, kind};
-use crate::Reporting;
-use crate::output::{Report, Table, joined, optional, print};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -1,11 +1,11 @@
 //! Derives a mirror's lag and health from its status (pure).
 
+use ottla_cli_base::output::optional;
 use ottla_client::mirror::{MirrorStatus, PartitionState, PartitionStatus};
 use ottla_metadata::mirror::MirrorState;
 use serde::Serialize;
 
 use super::counted;
-use crate::output::optional;
 
 /// A paused or stopped partition asks for the source's end every two seconds. An older answer means
 /// that the source is unreachable.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use ottla_cli_base::value;
 use ottla_client::Client;
 use ottla_client::mirror::Order;
 
 use super::receipt::{Action, Outcome};
 use super::{Named, find, repeat, send};
-use crate::value;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -72,7 +72,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if options.force && !options.except.is_empty() && !options.dry_run {
         // A source that returns must not undo the changes that are made here in the meantime.
         send(&mut client, name, &Order::Pause).await?;
-        crate::say(&format!(
+        ottla_cli_base::say(&format!(
             "note: the mirror is paused; finish the failover with \
              `ottla mirror promote {name} --force` once the other topics have recovered"
         ));

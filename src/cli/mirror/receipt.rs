@@ -3,15 +3,15 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::confirm;
+use ottla_cli_base::consequences::{self, Consequence, Loss};
+use ottla_cli_base::output::{OutputFormat, Report, Table, joined, optional, print, printable};
 use ottla_client::mirror::{OffsetRange, Receipt};
 use ottla_metadata::mirror::Promotion;
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
 use super::{besides_topics, counted, kind, write_remarks};
-use crate::confirm;
-use crate::consequences::{self, Consequence, Loss};
-use crate::output::{OutputFormat, Report, Table, joined, optional, print, printable};
 
 pub(super) const STILL_WRITTEN: &str = "the future standby cluster has accepted more records since the check, so nothing was \
      changed: stop its producers, and run the command again";

@@ -1,11 +1,11 @@
 //! `ottla mirror resume`.
 
 use anyhow::Result;
+use ottla_cli_base::dry_run::DryRun;
 use ottla_client::mirror::Order;
 
 use super::receipt::{Action, Outcome};
 use super::{Named, find, send};
-use crate::dry_run::DryRun;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -49,7 +49,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if !topics.is_empty() {
         let receipt = send(&mut client, name, &Order::CopyAgain { topics }).await?;
         for note in receipt.notes {
-            crate::say(&format!("warning: {note}"));
+            ottla_cli_base::say(&format!("warning: {note}"));
         }
     }
     if !accept_source {

@@ -2,11 +2,11 @@
 //! export of its users.
 
 use anyhow::{Context as _, Result, anyhow};
+use ottla_cli_base::output::printable;
 use ottla_client::mirror::{Inventory, Order};
 use ottla_client::{Client, ClientError};
 
 use super::explain;
-use crate::output::printable;
 
 pub(crate) async fn inventory(client: &mut Client) -> Result<Inventory> {
     let inventory = client.inventory().await.map_err(explain)?;
@@ -26,7 +26,7 @@ pub(crate) async fn order(client: &mut Client, order: &Order) -> Result<()> {
         _ => explain(error),
     })?;
     for note in &receipt.notes {
-        crate::say(&format!("note: {}", printable(note)));
+        ottla_cli_base::say(&format!("note: {}", printable(note)));
     }
     Ok(())
 }

@@ -14,10 +14,10 @@ use ottla_config::tls::TlsConfig;
 use ottla_metadata::mirror::SourceSecret;
 use ottla_security::allowlist::Allowlist;
 
-use crate::credentials::{
+use ottla_cli_base::credentials::{
     BOOTSTRAP_SERVERS, Credentials, password_mechanisms, properties_leaving, protocol,
 };
-use crate::say;
+use ottla_cli_base::say;
 
 pub(super) fn read(path: &Path) -> Result<SourceSecret> {
     let mut references = References::default();
@@ -31,7 +31,7 @@ pub(super) fn read(path: &Path) -> Result<SourceSecret> {
 /// brokers. Its token comes from this machine, so the brokers' allowlist does not apply.
 pub(super) fn of_administrator(file: Option<&Path>, brokers: &[HostPort]) -> Result<Arc<Security>> {
     let Some(path) = file else {
-        let Some(profile) = crate::login::profile_for_brokers(brokers) else {
+        let Some(profile) = ottla_cli_base::login::profile_for_brokers(brokers) else {
             return Ok(Arc::default());
         };
         say(&format!(

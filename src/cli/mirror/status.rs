@@ -5,6 +5,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::output::{Report, Table, joined, optional, print, printable};
+use ottla_cli_base::waiting::Waiting;
+use ottla_cli_base::{Reporting, embedded, value};
 use ottla_client::mirror::{MirrorStatus, PartitionState, TopicStatus};
 use ottla_client::{Client, ClientError};
 use ottla_metadata::mirror::{MirrorOptions, MirrorState};
@@ -18,9 +21,6 @@ use super::progress::{
 };
 use super::receipt::write_ranges;
 use super::{besides_topics, counted, explain, find, kind, write_remarks};
-use crate::output::{Report, Table, joined, optional, print, printable};
-use crate::waiting::Waiting;
-use crate::{Reporting, embedded, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

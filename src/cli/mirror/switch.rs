@@ -13,6 +13,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result, bail, ensure};
+use ottla_cli_base::levels::levels;
+use ottla_cli_base::output::{Report, printable};
+use ottla_cli_base::{confirm, credentials, value};
 use ottla_client::mirror::MirrorStatus;
 use ottla_client::{Client, Metadata, Topics};
 use ottla_metadata::feature::Feature;
@@ -24,9 +27,6 @@ use super::choices::{Addresses, addresses};
 use super::create::Creation;
 use super::receipt::Outcome;
 use super::{Named, explain, find, source_config};
-use crate::cluster::upgrade::levels;
-use crate::output::{Report, printable};
-use crate::{confirm, credentials, value};
 
 const AT_SOURCE: &str = "at the mirror's source (--source-admin-config sets the address and the login for this command)";
 const UNCHANGED: &str = "nothing was changed";

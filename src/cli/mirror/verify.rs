@@ -5,15 +5,15 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use ottla_cli_base::output::{Report, print, printable};
+use ottla_cli_base::value;
+use ottla_cli_base::waiting::Waiting;
 use ottla_client::Client;
 use ottla_client::mirror::{Holder, KeyedRecord, Order, PartitionState, PartitionStatus};
 use serde::Serialize;
 
 use super::progress::must_be_exact;
 use super::{Named, counted, find, kind, send, write_remarks};
-use crate::output::{Report, print, printable};
-use crate::value;
-use crate::waiting::Waiting;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -8,10 +8,10 @@ use ottla_client::{Client, Topics};
 use ottla_telemetry::levels::{Level, ROOT};
 use serde::Serialize;
 
-use crate::Reporting;
-use crate::configs::{self, Change, Kind};
-use crate::dry_run::DryRun;
-use crate::output::{Report, Table, joined, print};
+use ottla_cli_base::Reporting;
+use ottla_cli_base::configs::{self, Change, Kind};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, Table, joined, print};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -4,10 +4,10 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::output::{OutputFormat, Report, Table, print};
 use serde::Serialize;
 
 use super::{Start, dormant};
-use crate::output::{OutputFormat, Report, Table, print};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -66,7 +66,7 @@ pub(super) fn run(options: &Options) -> Result<()> {
     print(&settings, format)?;
     if format == OutputFormat::Table {
         for note in &settings.notes {
-            crate::say(&format!("note: {note}"));
+            ottla_cli_base::say(&format!("note: {note}"));
         }
     }
     Ok(())

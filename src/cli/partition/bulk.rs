@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_cli_base::output::{Report, Table, optional, print};
+use ottla_cli_base::{confirm, consequences, say};
 use ottla_client::{Client, Metadata, Partition};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
@@ -15,10 +17,8 @@ use serde::Serialize;
 
 use super::elect::Options;
 use crate::broker::assignments;
-use crate::consequences;
-use crate::output::{Report, Table, optional, print};
 use crate::problems::Reported;
-use crate::{confirm, replica_logs, say};
+use crate::replica_logs;
 
 /// The maximum number of partitions in one request.
 const PARTITIONS_MAX: usize = 1000;

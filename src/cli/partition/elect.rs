@@ -9,6 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_cli_base::consequences::{self, Loss};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, Table, joined, optional, print, printable};
+use ottla_cli_base::{Reporting, confirm, say};
 use ottla_client::{Client, ClientError, Metadata, told};
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
@@ -17,13 +21,9 @@ use serde::Serialize;
 
 use super::bulk::{self, Kind};
 use super::losses;
-use crate::consequences::{self, Loss};
-use crate::dry_run::DryRun;
 use crate::leaderless::{self, Leaderless};
-use crate::output::{Report, Table, joined, optional, print, printable};
 use crate::problems::Reported;
 use crate::replica_logs::{self, ReplicaLog, State};
-use crate::{Reporting, confirm, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -1,11 +1,11 @@
 //! Compares the replicas of a partition: which one is the most complete, and what the election of
 //! one would lose.
 
+use ottla_cli_base::output::joined;
 use ottla_metadata::epochs::Era;
 use ottla_metadata::ranking::{self, Candidate};
 use ottla_storage::{LeaderEpoch, Offset};
 
-use crate::output::joined;
 use crate::replica_logs::{Offsets, ReplicaLog, State};
 
 /// Applies the controller's ranking to the replicas that have answered.

@@ -8,6 +8,11 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::configs::{self, Change, Entry, Kind};
+use ottla_cli_base::levels::supports;
+use ottla_cli_base::output::{Report, Table, print, printable};
+use ottla_cli_base::share::{self, BOOKMARK_SUFFIX, Start};
+use ottla_cli_base::{Reporting, say, value};
 use ottla_client::{Client, RETRY_BACKOFF, Topics};
 use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
 use ottla_metadata::feature::Feature;
@@ -20,11 +25,7 @@ use super::summary::Summary;
 use super::{
     COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY, how_to_remove, partitions_of, retries,
 };
-use crate::cluster::upgrade::supports;
-use crate::configs::{self, Change, Entry, Kind};
-use crate::group::share::{self, BOOKMARK_SUFFIX, Start};
-use crate::output::{Report, Table, print, printable};
-use crate::{Reporting, say, topic, value};
+use crate::topic;
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
 pub(crate) const RETRY_DELAY_MAX: &str = "share.retry.delay.max.ms";

@@ -7,6 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use ottla_cli_base::configs::{self, Change, Entry, Kind};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, Table, print};
+use ottla_cli_base::{Reporting, access, confirm, consequences, say, share};
 use ottla_client::{Client, told};
 use ottla_config::share::DEAD_LETTER_TOPIC;
 use ottla_platform::shell::{command_for, last_arguments};
@@ -15,12 +19,8 @@ use serde::Serialize;
 
 use super::partitions_of;
 use super::summary::Summary;
-use crate::configs::{self, Change, Entry, Kind};
-use crate::dry_run::DryRun;
 use crate::group::delete::delete_if_present;
-use crate::group::{self, share};
-use crate::output::{Report, Table, print};
-use crate::{Reporting, access, confirm, consequences, say, topic};
+use crate::{group, topic};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -91,7 +91,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     }
     consequences::announce(group::delete::consequence(&client, &[queue.to_owned()]).await);
     if deletion.with_topics {
-        consequences::announce(topic::extent::of_deletion(&client, &deletion.topics).await);
+        consequences::announce(
+            ottla_cli_base::extent::of_deletion(&client, &deletion.topics).await,
+        );
     }
     if !deletion.dry_run {
         if !options.yes {

@@ -3,6 +3,9 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::output::{Report, joined, optional, print, printable};
+use ottla_cli_base::{Reporting, access, say, share};
 use ottla_client::{At, Client, Isolation, message, told};
 use ottla_config::share::DEAD_LETTER_TOPIC;
 use ottla_platform::shell::command_for;
@@ -10,10 +13,6 @@ use serde::Serialize;
 
 use super::summary::Summary;
 use super::{COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY, partitions_of};
-use crate::configs::{self, Kind};
-use crate::group::share;
-use crate::output::{Report, joined, optional, print, printable};
-use crate::{Reporting, access, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::output::{Report, Table, joined, optional, print};
+use ottla_cli_base::{Reporting, access};
 use ottla_client::message;
 use serde::Serialize;
 
 use super::summary::Summary;
-use crate::output::{Report, Table, joined, optional, print};
-use crate::{Reporting, access, group};
+use crate::group;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

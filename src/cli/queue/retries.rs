@@ -3,14 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::value::span;
+use ottla_cli_base::{say, share};
 use ottla_client::{Client, Topics};
 use ottla_config::topic_keys::{CLEANUP_POLICY, RETENTION_MS};
 
 use super::{DELIVERY_LIMIT, RETRY_DELAY, RETRY_DELAY_MAX};
-use crate::configs::{self, Kind};
-use crate::group::share;
-use crate::say;
-use crate::value::span;
 
 /// Reviews a queue as it is. What cannot be read is not reviewed.
 pub(crate) async fn review(client: &mut Client, queue: &str) {

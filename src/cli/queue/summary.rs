@@ -6,8 +6,8 @@ use anyhow::Result;
 use ottla_client::{Client, Said};
 use serde::Serialize;
 
-use crate::group::share::{self, Counts};
-use crate::say;
+use ottla_cli_base::say;
+use ottla_cli_base::share::{self, Counts};
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Summary {

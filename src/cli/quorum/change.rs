@@ -7,6 +7,9 @@ use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
 use clap::value_parser;
+use ottla_cli_base::Reporting;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, joined, optional, print};
 use ottla_client::{Client, RETRY_BACKOFF, told};
 use ottla_raft::NodeId;
 use ottla_raft::members::OrderError;
@@ -19,9 +22,6 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::{NoLeader, describe};
-use crate::Reporting;
-use crate::dry_run::DryRun;
-use crate::output::{Report, joined, optional, print};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Voter {

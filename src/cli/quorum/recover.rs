@@ -6,16 +6,19 @@ mod report;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use ottla_cli_base::output::print_with;
 use ottla_client::HostPort;
 pub use ottla_client::offline::recovery::{
     Execute, Inventory, ListedLog, Plan, Position, RecoveryReport, RecoveryRequest,
     TopicPartitions, UnknownLogs,
 };
 
-use crate::consequences::{self, Loss};
+use ottla_cli_base::consequences::{self, Loss};
+use ottla_cli_base::output::OutputFormat;
+use ottla_cli_base::{confirm, say};
+
+use crate::Server;
 use crate::node::Start;
-use crate::output::{OutputFormat, print};
-use crate::{Server, confirm, say};
 
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
@@ -66,7 +69,8 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
     let mut survivors = Vec::new();
     for file in &options.survivor {
         let name = file.display();
-        let bytes = crate::input_file::read(file).with_context(|| format!("cannot read {name}"))?;
+        let bytes = ottla_cli_base::input_file::read(file)
+            .with_context(|| format!("cannot read {name}"))?;
         let (text, _, _) = encoding_rs::UTF_8.decode(&bytes);
         survivors.push(serde_json::from_str(&text).with_context(|| {
             format!("{name} is not the output of `ottla quorum recover --dry-run --json`")
@@ -107,5 +111,5 @@ pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
         report.done = true;
     }
     let format = options.output.or_json(options.json);
-    print(&report, format)
+    print_with(&report, format, report::write_table)
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result};
+use ottla_cli_base::output::{Report, Table, print};
+use ottla_cli_base::{Reporting, value};
 use ottla_client::{Client, told};
 use ottla_metadata::quota::{EntityName, QuotaEntity, QuotaKey};
 use ottla_platform::collect::CollectTree as _;
@@ -11,8 +13,6 @@ use ottla_wire::messages::describe_client_quotas::DescribeClientQuotasRequest;
 use serde::Serialize;
 
 use super::entity::{Part, Words};
-use crate::output::{Report, Table, print};
-use crate::{Reporting, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -1,6 +1,9 @@
 //! `ottla quota set`. Quotas that are not named stay as they are.
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::print;
+use ottla_cli_base::{Reporting, say, value};
 use ottla_client::{Client, told};
 use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
 use ottla_wire::messages::alter_client_quotas::{
@@ -9,9 +12,6 @@ use ottla_wire::messages::alter_client_quotas::{
 
 use super::entity::{self, Part, Words};
 use super::list::{self, Quota, Quotas};
-use crate::dry_run::DryRun;
-use crate::output::print;
-use crate::{Reporting, say, value};
 
 const OFF: &str = "off";
 

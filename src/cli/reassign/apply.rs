@@ -4,22 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::confirm::Consent;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::output::print;
+use ottla_cli_base::{Reporting, say, value};
 use ottla_client::Client;
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 
 use super::layout::Layout;
-use super::moves::{self, Name, Ongoing};
+use super::moves::{self, Ongoing};
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::polling::Polling;
 use super::release::{Finished, is_any_throttled, release};
 use super::status::Status;
 use super::{auto, check, directories, drops, flaws, throttle, verify, weakening};
-use crate::confirm::Consent;
-use crate::dry_run::DryRun;
-use crate::output::print;
-use crate::{Reporting, say, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

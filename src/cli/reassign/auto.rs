@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use ottla_balance::{Extent, draft};
+use ottla_cli_base::configs::{self, Change, Kind};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::OutputFormat;
+use ottla_cli_base::{Connect, say, value};
 use ottla_client::Client;
 use ottla_config::broker_keys::BALANCE_ENABLE;
 
 use super::layout::Layout;
 use super::plan_file::Target;
 use super::throttle;
-use crate::configs::{self, Change, Kind};
-use crate::dry_run::DryRun;
-use crate::output::OutputFormat;
-use crate::{Connect, say, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -4,20 +4,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::output::{joined, print};
+use ottla_cli_base::{Reporting, say};
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 
 use super::apply::Refusals;
 use super::check::Obstacle;
 use super::layout::{Layout, Located};
-use super::moves::{self, Name};
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::release::release_plan;
-use super::{auto, directories, flaws, retarget, weakening};
-use crate::dry_run::DryRun;
-use crate::output::{joined, print};
-use crate::{Reporting, say};
+use super::{auto, directories, flaws, moves, retarget, weakening};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_balance::Flaw;
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::value::bytes;
 use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
@@ -11,10 +13,8 @@ use ottla_wire::error_code::ErrorCode;
 use super::directories;
 use super::flaws::Inspector;
 use super::layout::{Layout, Located};
-use super::moves::Name;
 use super::plan_file::Target;
 use crate::log_dirs::LogDir;
-use crate::value::bytes;
 
 /// Why a partition should not move as planned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail};
 use ottla_balance::{Extent, Flaw};
+use ottla_cli_base::output::joined;
+use ottla_cli_base::{facts, say};
 use ottla_client::Client;
 use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
@@ -12,8 +14,7 @@ use super::check::Obstacle;
 use super::layout::Layout;
 use super::plan::{Plan, possible_targets};
 use super::{flaws, weakening};
-use crate::output::joined;
-use crate::{facts, quorum, say};
+use crate::quorum;
 
 /// Returns the topics that move, and a one-line summary. Warns if the decommission has to wait, or
 /// leaves the cluster dependent on a node or a rack.

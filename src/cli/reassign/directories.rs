@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::say;
 use ottla_client::{Client, ClientError};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::alter_replica_log_dirs::{
@@ -11,10 +13,9 @@ use ottla_wire::messages::alter_replica_log_dirs::{
 use serde::Serialize;
 
 use super::apply::Refusals;
-use super::moves::{Name, by_topic};
+use super::moves::by_topic;
 use super::plan_file::Target;
 use crate::log_dirs::LogDir;
-use crate::say;
 
 /// A replica that is moving to another directory of its broker.
 #[derive(Debug, Serialize)]

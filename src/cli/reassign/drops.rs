@@ -1,13 +1,13 @@
 //! What a plan destroys: the copies that it does not replace, and records that its brokers do not
 //! keep. Pure.
 
+use ottla_cli_base::consequences::{Consequence, Loss};
+use ottla_cli_base::output::counted;
 use ottla_telemetry::listing::listed;
 
 use super::flaws;
 use super::layout::Layout;
 use super::plan_file::Target;
-use crate::consequences::{Consequence, Loss};
-use crate::output::counted;
 
 /// A plan that loses records is refused, unless it `is_forced`.
 pub(super) fn consequences(

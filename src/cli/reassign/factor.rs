@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use ottla_balance::Extent;
+use ottla_cli_base::consequences::Consequence;
 use ottla_client::Client;
 use ottla_platform::collect::CollectTree as _;
 
@@ -12,7 +13,6 @@ use super::layout::Layout;
 use super::moves::Refusal;
 use super::plan_file::Target;
 use super::{drops, plan};
-use crate::consequences::Consequence;
 
 async fn planned(
     client: &mut Client,

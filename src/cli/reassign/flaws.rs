@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use ottla_balance::flaws::Inspection;
 use ottla_balance::{Flaw, Needs, Place, Terms, flaws_against_balancing};
+use ottla_cli_base::{configs, facts, say};
 use ottla_client::Client;
 use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
@@ -15,7 +16,6 @@ use tokio::time::{Instant, sleep};
 
 use super::layout::{Layout, broker_ids};
 use super::plan_file::Target;
-use crate::{configs, facts, say};
 
 /// A broker declares its settings within about a second of its start.
 const DECLARATION_TIMEOUT: Duration = Duration::from_secs(3);

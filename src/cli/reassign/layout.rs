@@ -6,6 +6,8 @@ use std::sync::{Arc, LazyLock};
 
 use anyhow::{Result, bail, ensure};
 use ottla_balance::{Movable, Needs, Place, Room, Space, Terms};
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::extent::Name;
 use ottla_client::{Client, Topics};
 use ottla_metadata::BrokerId;
 use ottla_metadata::image::Assignments;
@@ -13,10 +15,9 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::problems::Code;
 
 use super::flaws;
-use super::moves::{self, Name, Ongoing};
+use super::moves::{self, Ongoing};
 use super::plan_file::Target;
 use crate::broker::assignments;
-use crate::configs::{self, Kind};
 use crate::log_dirs::{self, LogDir, Sizes};
 use crate::problems;
 

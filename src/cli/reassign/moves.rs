@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::extent::Name;
 use ottla_client::Client;
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
@@ -19,9 +20,6 @@ const PARTITIONS_MAX: usize = 1000;
 
 /// Kafka's code for a preferred leader election.
 const PREFERRED: i8 = 0;
-
-/// A topic and one of its partitions.
-pub(super) type Name = (String, i32);
 
 /// A move in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

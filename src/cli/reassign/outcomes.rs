@@ -2,11 +2,12 @@
 
 use std::io::{self, Write};
 
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::output::{Report, Table, joined};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
-use super::moves::{Name, Refusal};
-use crate::output::{Report, Table, joined};
+use super::moves::Refusal;
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Outcomes {

@@ -6,16 +6,16 @@ use std::path::{PathBuf, absolute};
 
 use anyhow::{Result, bail};
 use ottla_balance::{Extent, Hindrance, Move, Space, draft};
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::output::{Report, Table, joined, print};
+use ottla_cli_base::value::{self, bytes, cell_bytes};
+use ottla_cli_base::{Reporting, consequences, say};
 use ottla_platform::collect::CollectTree as _;
 use serde::Serialize;
 
 use super::layout::{Layout, Located};
-use super::moves::{self, Name};
 use super::plan_file::{PlanFile, Target};
-use super::{check, drops, flaws, weakening};
-use crate::output::{Report, Table, joined, print};
-use crate::value::{self, bytes, cell_bytes};
-use crate::{Reporting, consequences, say};
+use super::{check, drops, flaws, moves, weakening};
 
 /// The rate in bytes per second that the time estimate assumes without a throttle. It is about the
 /// throughput of a gigabit link.
@@ -359,7 +359,7 @@ impl Report for Plan {
             writeln!(
                 out,
                 "  {}",
-                crate::output::printable(&format!("{topic}-{partition}: {message}"))
+                ottla_cli_base::output::printable(&format!("{topic}-{partition}: {message}"))
             )?;
         }
         Ok(())

@@ -9,10 +9,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use ottla_telemetry::listing::listed;
 use serde::{Deserialize, Serialize};
 
-use super::moves::Name;
-use crate::input_file::{self, WithUnknownKeys, whole, wholes};
-use crate::output::{Stdout, classify};
-use crate::say;
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::input_file::{self, WithUnknownKeys, whole, wholes};
+use ottla_cli_base::output::{Stdout, classify};
+use ottla_cli_base::say;
 
 /// The line that `--generate` prints before the plan. People often save the whole output.
 const PROPOSED: &str = "Proposed partition reassignment configuration";

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use ottla_cli_base::patience::{Patience, may_pass};
+use ottla_cli_base::say;
 use ottla_client::message;
 use tokio::time::sleep;
 
 use super::status::PAUSE;
-use crate::patience::{Patience, may_pass};
-use crate::say;
 
 pub(crate) struct Polling {
     timeout: Duration,

@@ -7,17 +7,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
+use ottla_cli_base::configs::Kind;
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::say;
 use ottla_client::Client;
 use ottla_config::move_throttle::{END, MARKER};
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 
-use super::moves::{self, Name};
+use super::moves;
 use super::status::Status;
 use super::throttle::{self, ALL};
 use crate::broker::assignments;
-use crate::configs::Kind;
-use crate::say;
 
 /// The moves whose throttle is not needed any more.
 #[derive(Clone, Copy)]

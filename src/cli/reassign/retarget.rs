@@ -5,9 +5,10 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use ottla_balance::{Extent, Repairs, Room, draft, heal};
+use ottla_cli_base::extent::Name;
 
 use super::layout::{Layout, Located, broker_ids};
-use super::moves::{Name, without};
+use super::moves::without;
 use super::plan::targets_of;
 use super::plan_file::Target;
 use crate::log_dirs::LogDir;

@@ -6,6 +6,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ottla_balance::Standing;
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::output::{
+    CLEAR, OutputFormat, Report, Stdout, Table, classify, joined, print, printable,
+};
+use ottla_cli_base::value::{bytes, cell_bytes};
+use ottla_cli_base::{Reporting, say};
 use ottla_client::{Client, Topics};
 use ottla_config::healing::RATE_DEFAULT;
 use ottla_platform::collect::CollectTree as _;
@@ -14,14 +20,9 @@ use serde::Serialize;
 use tokio::time::sleep;
 
 use super::directories::{self, DirectoryMove};
-use super::moves::{self, Name};
-use super::{auto, retarget, throttle};
+use super::{auto, moves, retarget, throttle};
 use crate::broker::assignments;
-use crate::output::{
-    CLEAR, OutputFormat, Report, Stdout, Table, classify, joined, print, printable,
-};
-use crate::value::{bytes, cell_bytes};
-use crate::{Reporting, log_dirs, problems, say};
+use crate::{log_dirs, problems};
 
 /// The interval between status checks.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);

@@ -7,19 +7,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
+use ottla_cli_base::configs::{self, Change, Kind};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::levels::supports;
+use ottla_cli_base::output::OutputFormat;
+use ottla_cli_base::{Connect, say, value};
 use ottla_client::{Client, Topics};
 use ottla_config::healing;
 use ottla_config::move_throttle::{BEGIN, FOLLOWERS, LEADERS, MARKER, RATES};
 use ottla_metadata::feature::Feature;
 use ottla_platform::collect::CollectTree as _;
 
-use super::moves::{self, Name, Ongoing};
+use super::moves::{self, Ongoing};
 use super::status::Status;
-use crate::cluster::upgrade::supports;
-use crate::configs::{self, Change, Kind};
-use crate::dry_run::DryRun;
-use crate::output::OutputFormat;
-use crate::{Connect, say, value};
 
 /// Every replica of a topic.
 pub(super) const ALL: &str = "*";

@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::Reporting;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::print;
 use ottla_client::{Client, Topics};
 use ottla_platform::collect::CollectTree as _;
 
@@ -14,9 +17,7 @@ use super::moves;
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::release::release_plan;
-use crate::dry_run::DryRun;
-use crate::output::print;
-use crate::{Reporting, log_dirs};
+use crate::log_dirs;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

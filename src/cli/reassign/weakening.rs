@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_balance::survival::{Members, Outage, REDUNDANCY_MIN, outages};
+use ottla_cli_base::output::printable;
 use ottla_config::MinInsyncReplicas;
 use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
@@ -16,7 +17,6 @@ use ottla_telemetry::listing::listed;
 use super::flaws;
 use super::layout::{Layout, broker_ids};
 use super::plan_file::Target;
-use crate::output::printable;
 
 fn racks<'a>(
     nodes: impl Iterator<Item = (i32, &'a Option<String>)>,

@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
+use ottla_cli_base::output::printable;
+use ottla_cli_base::say;
+use ottla_cli_base::waiting::Waiting;
 use ottla_client::remote::{Action, Job, Receipt, RemoteStatus, Ticket};
 use ottla_client::{Client, ClientError, RETRY_BACKOFF, told};
 use ottla_wire::error_code::ErrorCode;
@@ -11,9 +14,6 @@ use ottla_wire::messages::manage_remote::ManageRemoteRequest;
 use tokio::time::{Instant, sleep};
 
 use super::problems::failures;
-use crate::output::printable;
-use crate::say;
-use crate::waiting::Waiting;
 
 /// An action waits for the backup or the sweep that is running.
 pub(crate) const ACTION_WITHIN: Duration = Duration::from_hours(1);

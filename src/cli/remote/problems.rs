@@ -5,8 +5,8 @@ use ottla_client::remote::RemoteStatus;
 use ottla_telemetry::clock;
 use ottla_telemetry::listing::listed;
 
-use crate::embedded;
-use crate::value::{age_ms, span};
+use ottla_cli_base::embedded;
+use ottla_cli_base::value::{age_ms, span};
 
 const NO_STORE: &str = "the cluster has no object store: start all brokers with remote.storage.url";
 

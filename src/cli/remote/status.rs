@@ -3,13 +3,13 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::Reporting;
+use ottla_cli_base::output::{Report, Table, optional, print, printable};
+use ottla_cli_base::value::{age_ms, bytes, cell_bytes, span};
 use ottla_client::remote::RemoteStatus;
 use serde::Serialize;
 
 use super::{calls, problems};
-use crate::Reporting;
-use crate::output::{Report, Table, optional, print, printable};
-use crate::value::{age_ms, bytes, cell_bytes, span};
 
 #[derive(Debug, Serialize)]
 struct Assessed {

@@ -4,14 +4,15 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use ottla_cli_base::consequences::{self, Loss};
+use ottla_cli_base::output::print_with;
+use ottla_cli_base::output::{counted, joined, printable};
+use ottla_cli_base::value::bytes;
+use ottla_cli_base::{Reporting, confirm, say, value};
 use ottla_client::Client;
 use ottla_client::remote::{SWEEP, SWEEP_AND_RESUME, SWEEP_DRY_RUN, SweepReport};
 
 use super::{calls, problems};
-use crate::consequences::{self, Loss};
-use crate::output::{Report, counted, joined, print, printable};
-use crate::value::bytes;
-use crate::{Reporting, confirm, say, value};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -50,7 +51,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     if report.deleted_objects > 0 {
         consequences::record([Loss::Copies.of(Some(report.deleted_objects), summary(&report))]);
     }
-    print(&report, options.reporting.format())?;
+    print_with(&report, options.reporting.format(), write_report)?;
     let refusal = (report.refused_objects > 0).then(|| {
         format!(
             "the store has refused to delete {} objects, so later sweeps will try again",
@@ -104,8 +105,6 @@ fn summary(report: &SweepReport) -> String {
         .join("\n")
 }
 
-impl Report for SweepReport {
-    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        writeln!(out, "{}", summary(self))
-    }
+fn write_report(report: &SweepReport, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(out, "{}", summary(report))
 }

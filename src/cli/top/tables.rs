@@ -2,12 +2,12 @@
 
 use std::io::{self, Write};
 
+use ottla_cli_base::output::{Report, Table, optional, partial, printable};
+use ottla_cli_base::value::{cell_bytes, rfc3339};
 use ottla_telemetry::activity::{LagRow, LogRow};
 use ottla_telemetry::clock;
 
 use super::Top;
-use crate::output::{Report, Table, optional, partial, printable};
-use crate::value::{cell_bytes, rfc3339};
 
 impl Report for Top {
     fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {

@@ -3,6 +3,11 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::confirm::Consent;
+use ottla_cli_base::consequences::Consequence;
+use ottla_cli_base::value::KeyValue;
+use ottla_cli_base::{Reporting, say};
 use ottla_client::Client;
 use ottla_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -12,12 +17,7 @@ use super::Outcomes;
 use super::expiry::{self, Edit, Level, Operation};
 use super::grow::grow;
 use super::settings::{Setting, TOPIC_RESOURCE, described};
-use crate::configs::{self, Kind};
-use crate::confirm::Consent;
-use crate::consequences::Consequence;
 use crate::reassign::{Moving, dropped_by_factor, with_factor};
-use crate::value::KeyValue;
-use crate::{Reporting, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -4,17 +4,17 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use ottla_cli_base::Reporting;
+use ottla_cli_base::configs::{self, Entry, Kind};
+use ottla_cli_base::confirm::Consent;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, Table, optional, print, printable};
+use ottla_cli_base::value::KeyValue;
 use ottla_platform::shell::command_for;
 use serde::Serialize;
 
 use super::Outcomes;
 use super::alter::{Edits, alter_configs};
-use crate::Reporting;
-use crate::configs::{self, Entry, Kind};
-use crate::confirm::Consent;
-use crate::dry_run::DryRun;
-use crate::output::{Report, Table, optional, print, printable};
-use crate::value::KeyValue;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {

@@ -1,6 +1,8 @@
 //! `ottla topic create`.
 
 use anyhow::Result;
+use ottla_cli_base::value::KeyValue;
+use ottla_cli_base::{Reporting, configs, say};
 use ottla_client::{Client, Topics, message, told};
 use ottla_config::topic_keys;
 use ottla_wire::error_code::ErrorCode;
@@ -9,8 +11,6 @@ use ottla_wire::messages::create_topics::{
 };
 
 use super::Outcomes;
-use crate::value::KeyValue;
-use crate::{Reporting, configs, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -3,6 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::consequences::Loss;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::selection::{Internal, NoMatch, matching};
+use ottla_cli_base::{Reporting, confirm, consequences, extent, say};
 use ottla_client::{Client, ClientError, Topics};
 use ottla_config::share::TAKES_DEAD_LETTERS;
 use ottla_config::topic_keys::DELETE_PROTECTION;
@@ -12,13 +17,9 @@ use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 
-use super::selection::{Internal, NoMatch, matching};
-use super::{Outcomes, deleted, extent};
-use crate::configs::{self, Kind};
-use crate::consequences::Loss;
-use crate::dry_run::DryRun;
+use super::{Outcomes, deleted};
+use crate::mirror;
 use crate::queue::NEEDED_BY_QUEUES;
-use crate::{Reporting, confirm, consequences, mirror, say};
 
 /// The topics of the coordinators, each with what it holds. Only Apache Kafka has the last one.
 const INTERNAL: [(&str, &str); 3] = [

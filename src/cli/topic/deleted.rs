@@ -3,6 +3,9 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::Reporting;
+use ottla_cli_base::output::{Report, Table, print};
+use ottla_cli_base::value::rfc3339;
 use ottla_client::{Client, ClientError};
 use ottla_platform::shell::command_for;
 use ottla_wire::Uuid;
@@ -10,9 +13,6 @@ use ottla_wire::messages::list_kept_topics::ListKeptTopicsRequest;
 use serde::Serialize;
 
 use super::topic_id;
-use crate::Reporting;
-use crate::output::{Report, Table, print};
-use crate::value::rfc3339;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -42,7 +42,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     let mut client = options.reporting.connect.client()?;
     let topics = kept(&mut client, None).await?;
     if topics.is_empty() {
-        crate::access::note_hidden(&mut client, "topics").await;
+        ottla_cli_base::access::note_hidden(&mut client, "topics").await;
     }
     print(&Listing { topics }, options.reporting.format())
 }

@@ -4,6 +4,12 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::configs::OF_TOPIC;
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::output::{Report, Table, joined, optional, partial, print};
+use ottla_cli_base::selection::{Internal, matching};
+use ottla_cli_base::value::cell_bytes;
+use ottla_cli_base::{Reporting, access, say};
 use ottla_client::{At, Client, Isolation, Metadata, Partition, Topics};
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
@@ -12,15 +18,10 @@ use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use super::eligible::{Eligible, EligibleLeaders, eligible_leaders};
-use super::selection::{Internal, matching};
 use super::settings::{Setting, is_tiered, min_insync_replicas, settings};
-use crate::configs::OF_TOPIC;
 use crate::log_dirs::{self, Sizes};
-use crate::output::{Report, Table, joined, optional, partial, print};
 use crate::reassign::note_additions;
-use crate::replica_logs::{self, Name, Tiers};
-use crate::value::cell_bytes;
-use crate::{Reporting, access, say};
+use crate::replica_logs::{self, Tiers};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

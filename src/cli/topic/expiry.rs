@@ -15,12 +15,13 @@ use ottla_wire::messages::describe_configs::{
 };
 
 pub(crate) use self::limits::{Edit, Level, Operation};
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::consequences::{self, Consequence, Loss, survey};
+use ottla_cli_base::extent::Name;
+use ottla_cli_base::{access, extent};
+
 use self::limits::{KEYS, Layers, Limit, Span};
-use super::extent;
-use crate::configs::{self, Kind};
-use crate::consequences::{self, Consequence, Loss, survey};
-use crate::replica_logs::Name;
-use crate::{access, log_dirs};
+use crate::log_dirs;
 
 /// Keeps a response small.
 const TOPICS_PER_REQUEST: usize = 1000;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::say;
 use ottla_client::{Client, Topics};
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
@@ -13,7 +14,6 @@ use serde::Serialize;
 
 use super::Outcomes;
 use crate::group::added::{self, Readers};
-use crate::say;
 
 const RISK: &str = "auto.offset.reset=latest skips the records that reach the new partitions before the consumers do";
 
@@ -175,7 +175,7 @@ async fn survey(
     }
     let names: Vec<String> = old_counts.keys().cloned().collect();
     let readers = added::readers(client, &names).await?;
-    crate::access::note_hidden(client, "groups").await;
+    ottla_cli_base::access::note_hidden(client, "groups").await;
     Ok((old_counts, readers))
 }
 

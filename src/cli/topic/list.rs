@@ -4,16 +4,16 @@ use std::io::{self, Write};
 use std::str::FromStr;
 
 use anyhow::Result;
+use ottla_cli_base::output::{OutputFormat, Report, Table, optional, print, printable};
+use ottla_cli_base::selection::{Internal, compile};
+use ottla_cli_base::{Reporting, access, say};
 use ottla_client::{Metadata, Topic, Topics};
 use ottla_telemetry::listing::listed;
 use serde::Serialize;
 
 use super::describe::{Ends, ends, topic_id};
-use super::selection::{Internal, compile};
 use super::settings::{Described, Setting, described};
-use crate::output::{OutputFormat, Report, Table, optional, print, printable};
 use crate::reassign::note_additions;
-use crate::{Reporting, access, say};
 
 const RETENTION_MS: &str = "retention.ms";
 const RETENTION_BYTES: &str = "retention.bytes";

@@ -8,9 +8,9 @@ use ottla_client::{At, Client, Isolation, Topics};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
-use crate::Reporting;
-use crate::output::{Report, Table, optional, print};
-use crate::value::moment_ms;
+use ottla_cli_base::Reporting;
+use ottla_cli_base::output::{Report, Table, optional, print};
+use ottla_cli_base::value::moment_ms;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -134,7 +134,7 @@ async fn partitions(client: &mut Client, options: &Options) -> Result<Vec<(Strin
     }
     for wanted in &options.partition {
         if partitions.iter().all(|(_, index)| index != wanted) {
-            crate::say(&format!(
+            ottla_cli_base::say(&format!(
                 "warning: none of these topics has a partition {wanted}"
             ));
         }

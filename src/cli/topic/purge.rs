@@ -1,14 +1,14 @@
 //! `ottla topic purge`.
 
 use anyhow::Result;
+use ottla_cli_base::consequences::{self, Loss, amount};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::{Reporting, confirm};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::purge_topic::PurgeTopicRequest;
 
 use super::Outcomes;
 use super::deleted::{kept, not_kept};
-use crate::consequences::{self, Loss, amount};
-use crate::dry_run::DryRun;
-use crate::{Reporting, confirm};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -4,6 +4,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::Reporting;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, print};
 use ottla_client::{Client, Topics, printable, told};
 use ottla_platform::shell::command_for;
 use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
@@ -11,9 +14,6 @@ use ottla_wire::messages::restore_topic::RestoreTopicRequest;
 use serde::Serialize;
 
 use super::deleted::{Kept, kept, not_kept, rfc3339_seconds};
-use crate::Reporting;
-use crate::dry_run::DryRun;
-use crate::output::{Report, print};
 
 /// The interval between checks of the topic's leaders.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

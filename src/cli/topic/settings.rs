@@ -94,7 +94,7 @@ pub(crate) async fn described(
         let of_topic = topic.configs.iter().map(|config| Setting {
             key: config.name.to_string(),
             value: config.value.as_ref().map(ToString::to_string),
-            source: crate::configs::source(config.config_source),
+            source: ottla_cli_base::configs::source(config.config_source),
         });
         settings.insert(topic.resource_name.to_string(), Ok(of_topic.collect()));
     }

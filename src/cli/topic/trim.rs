@@ -13,12 +13,12 @@ use ottla_wire::messages::delete_records::{
 };
 use serde::Serialize;
 
-use super::selection::partitions;
-use crate::configs::{self, Kind};
-use crate::consequences::{self, Loss};
-use crate::output::{Report, Table, print};
-use crate::value::moment_ms;
-use crate::{Reporting, confirm, dry_run, say};
+use ottla_cli_base::configs::{self, Kind};
+use ottla_cli_base::consequences::{self, Loss};
+use ottla_cli_base::output::{Report, Table, print};
+use ottla_cli_base::selection::partitions;
+use ottla_cli_base::value::moment_ms;
+use ottla_cli_base::{Reporting, confirm, dry_run, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -7,6 +7,10 @@
 use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::consequences::{self, Loss};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, Table, print, printable};
+use ottla_cli_base::{Reporting, confirm};
 use ottla_client::{Client, ClientError, Metadata, Topics};
 use ottla_platform::shell::command_for;
 use ottla_wire::error_code::ErrorCode;
@@ -18,11 +22,7 @@ use serde::Serialize;
 
 use super::describe::describe;
 use super::hanging::owners;
-use crate::consequences::{self, Loss};
-use crate::dry_run::DryRun;
-use crate::output::{Report, Table, print, printable};
 use crate::producer::{self, Producer};
-use crate::{Reporting, confirm};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

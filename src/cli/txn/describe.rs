@@ -8,9 +8,9 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_transactions::DescribeTransactionsRequest;
 use serde::Serialize;
 
-use crate::Reporting;
-use crate::output::{Report, Table, joined, optional, print, printable};
-use crate::value::rfc3339;
+use ottla_cli_base::Reporting;
+use ottla_cli_base::output::{Report, Table, joined, optional, print, printable};
+use ottla_cli_base::value::rfc3339;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -5,16 +5,17 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::Result;
+use ottla_cli_base::output::{Report, Table, print};
+use ottla_cli_base::value::{duration, one_of};
+use ottla_cli_base::{Reporting, access};
 use ottla_client::{Client, ClientError};
 use ottla_metadata::TRANSACTION_TOPIC;
 use ottla_wire::messages::list_transactions::ListTransactionsRequest;
 use serde::Serialize;
 
 use super::hanging;
-use crate::output::{Report, Table, print};
+use crate::coordinators;
 use crate::producer::Producers;
-use crate::value::{duration, one_of};
-use crate::{Reporting, access, coordinators};
 
 /// The states that transactional ids can be in, as brokers spell them.
 const STATES: &[&str] = &[

@@ -12,7 +12,7 @@ use ottla_metadata::acl::{PatternType, ResourceType};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_transactions::DescribeTransactionsRequest;
 
-use crate::say;
+use ottla_cli_base::say;
 
 /// An id that no ACL is expected to name. It is also appended to prefixes.
 const UNNAMED: &str = "~ottla-permission-check";

@@ -4,6 +4,10 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
+use ottla_cli_base::consequences::{self, Loss};
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::print;
+use ottla_cli_base::{Reporting, access, confirm};
 use ottla_client::Client;
 use ottla_metadata::acl::Operation;
 use ottla_security::authorizer::Resource;
@@ -11,10 +15,7 @@ use ottla_security::principal;
 use ottla_telemetry::listing::listed;
 
 use super::{Outcomes, forget, no_such_user, users};
-use crate::consequences::{self, Loss};
-use crate::dry_run::DryRun;
-use crate::output::print;
-use crate::{Reporting, access, acl, confirm};
+use crate::acl;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

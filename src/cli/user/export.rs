@@ -3,15 +3,16 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::Reporting;
+use ottla_cli_base::confirm::Consent;
+use ottla_cli_base::consequences::Loss;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::{Report, print, printable};
 use ottla_client::mirror::Order;
 use serde::Serialize;
 
-use crate::confirm::Consent;
-use crate::consequences::Loss;
-use crate::dry_run::DryRun;
+use crate::acl;
 use crate::mirror::site;
-use crate::output::{Report, print, printable};
-use crate::{Reporting, acl};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AllowOptions {

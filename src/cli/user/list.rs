@@ -3,12 +3,12 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::output::{Report, Table, joined, print};
+use ottla_cli_base::{Reporting, say};
 use ottla_metadata::credential::ScramHash;
 use serde::Serialize;
 
 use super::export::write_export;
-use crate::output::{Report, Table, joined, print};
-use crate::{Reporting, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

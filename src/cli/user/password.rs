@@ -4,6 +4,12 @@ use std::io::{IsTerminal as _, Read as _};
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::confirm::Consent;
+use ottla_cli_base::consequences::Loss;
+use ottla_cli_base::credentials::prompt;
+use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::output::print;
+use ottla_cli_base::{Reporting, say};
 use ottla_client::Client;
 use ottla_config::Secret;
 use ottla_config::sasl::Mechanism;
@@ -16,12 +22,6 @@ use ottla_wire::messages::alter_user_scram_credentials::{
 };
 
 use super::{Outcomes, alter, forget, no_such_user, users};
-use crate::confirm::Consent;
-use crate::consequences::Loss;
-use crate::credentials::prompt;
-use crate::dry_run::DryRun;
-use crate::output::print;
-use crate::{Reporting, say};
 
 /// More than this on the standard input is a mistake, not a password.
 const INPUT_BYTES_MAX: usize = 64 << 10;
@@ -156,7 +156,7 @@ impl NewPassword {
     }
 
     fn read(&self) -> Result<Secret> {
-        let password = match (&self.file, crate::embedded::input()) {
+        let password = match (&self.file, ottla_cli_base::embedded::input()) {
             (_, Some(given)) => piped(given.as_slice())?,
             (Some(path), None) => read_secret(path)?,
             (None, None) if std::io::stdin().is_terminal() => {

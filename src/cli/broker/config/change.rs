@@ -4,6 +4,11 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::configs::{self, Change, Entry, Kind, OF_ALL_BROKERS, OF_ONE_BROKER, STATIC};
+use ottla_cli_base::confirm::Consent;
+use ottla_cli_base::output::{Report, Table, joined, print};
+use ottla_cli_base::say;
+use ottla_cli_base::value::KeyValue;
 use ottla_client::{Topics, message};
 use ottla_config::acl_groups;
 use serde::Serialize;
@@ -11,12 +16,7 @@ use serde::Serialize;
 use super::{ONLY_IN_OTTLA, Scope, Setting, is_used, of_brokers};
 use crate::acl::letters::Letters;
 use crate::acl::{dormant, loss};
-use crate::configs::{self, Change, Entry, Kind, OF_ALL_BROKERS, OF_ONE_BROKER, STATIC};
-use crate::confirm::Consent;
-use crate::output::{Report, Table, joined, print};
-use crate::say;
 use crate::topic::expiry::{self, Edit, Level};
-use crate::value::KeyValue;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Set {

@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::io::{self, Write};
 
+use ottla_cli_base::output::{Report, Table, optional, printable};
+use ottla_cli_base::value::{cell_bytes, rfc3339, span};
 use ottla_telemetry::history::{Event, EventKind, Figure};
 
 use super::report::History;
-use crate::output::{Report, Table, optional, printable};
-use crate::value::{cell_bytes, rfc3339, span};
 
 const COLUMNS: [(&str, Figure); 12] = [
     ("RECORDS-IN/S", Figure::RecordsIn),

@@ -1,12 +1,12 @@
 //! The files with which the administrator, applications and Prometheus connect.
 
 use anyhow::Result;
+use ottla_cli_base::output::joined;
 
 use super::directory::Directory;
 use super::keys::{self, Keys, TRUST_STORE};
 use super::layout::Layout;
 use super::properties::Properties;
-use crate::output::joined;
 
 pub(super) const ADMIN: &str = "admin.properties";
 pub(super) const APPLICATIONS: &str = "clients";

@@ -12,12 +12,12 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use ottla_cli_base::private_file;
 use ottla_config::file::read_text;
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;
 use super::{clients, keys, server};
-use crate::private_file;
 
 pub(super) const MANIFEST: &str = "cluster.json";
 const FORMAT: u32 = 1;

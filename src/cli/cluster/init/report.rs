@@ -2,14 +2,13 @@
 
 use std::io::{self, Write};
 
+use ottla_cli_base::output::{Report, Table};
 use serde::Serialize;
 
-use super::Options;
 use super::directory::{Action, Change, Directory};
 use super::layout::Node;
 use super::steps::Run;
-use super::warnings;
-use crate::output::{Report, Table};
+use super::{Options, warnings};
 
 #[derive(Serialize)]
 pub(super) struct Outcome<'a> {
@@ -100,7 +99,11 @@ impl Report for Outcome<'_> {
         writeln!(out, "\n{heading}, which docs/production.md explains:")?;
         for (number, step) in (1..).zip(&self.steps) {
             let step = step.replace('\n', "\n   ").replace('\t', "    ");
-            writeln!(out, "\n{number}. {}", crate::printable_lines(&step))?;
+            writeln!(
+                out,
+                "\n{number}. {}",
+                ottla_cli_base::printable_lines(&step)
+            )?;
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
+use ottla_cli_base::output::joined;
 use ottla_config::file::OWN_DIRECTORY;
 use ottla_config::providers::has_placeholder;
 use ottla_config::{NodeConfig, Sources, is_loopback};
@@ -14,7 +15,6 @@ use super::keys::{
 use super::layout::{Layout, Node};
 use super::properties::Properties;
 use super::provider;
-use crate::output::joined;
 
 pub(super) const FILE: &str = "server.properties";
 

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use ottla_cli_base::output::joined;
+
 use super::directory::MANIFEST;
 use super::layout::{Host, Layout, Node};
 use super::server;
 use super::steps::Run;
-use crate::output::joined;
 
 /// `named` are the hosts on the command line.
 pub(super) fn of(run: &Run<'_>, named: &[Host]) -> Vec<String> {

@@ -2,6 +2,7 @@
 //! otherwise inherit.
 
 use anyhow::{Context as _, Result};
+use ottla_cli_base::configs::{self, Kind};
 use ottla_client::{Client, told};
 use ottla_config::topic_keys::TOPIC_KEYS;
 use ottla_wire::error_code::ErrorCode;
@@ -9,7 +10,6 @@ use ottla_wire::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
 };
 
-use crate::configs::{self, Kind};
 use crate::declared::settings;
 use crate::declared::state::{Id, Settings};
 

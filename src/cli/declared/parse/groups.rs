@@ -2,6 +2,7 @@
 //! well as the names of settings.
 
 use anyhow::Result;
+use ottla_cli_base::value;
 use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
 
 use super::Parser;
@@ -11,7 +12,6 @@ use crate::declared::state::{Declared, Id, Settings};
 use crate::queue::{
     COPIES_RECORD, DELIVERY_LIMIT, LOCK, RETRY_DELAY, RETRY_DELAY_MAX, needed_retry_delay_max,
 };
-use crate::value;
 
 /// Each option name with its setting.
 const WORDS: [(&str, &str); 6] = [

@@ -1,6 +1,7 @@
 //! Reads `[registry]`, and a subject with its versions.
 
 use anyhow::Result;
+use ottla_cli_records::schema;
 use ottla_client::message;
 use ottla_schema::Format;
 use serde_json::Value;
@@ -8,7 +9,6 @@ use serde_json::Value;
 use super::Parser;
 use crate::declared::document::{Node, is_same_key};
 use crate::declared::state::{Id, REGISTRY, Reference, Subject, Version};
-use crate::schema;
 
 impl Parser<'_> {
     pub(super) fn subject(&mut self, name: &str, table: &Node) -> Result<()> {

@@ -4,14 +4,14 @@
 use std::io::{self, Write};
 
 use anyhow::Result;
+use ottla_cli_base::access;
+use ottla_cli_base::inspect::no_such_group;
+use ottla_cli_base::output::{Report, printable};
+use ottla_cli_base::watch::watch;
 use ottla_client::Client;
 use serde::Serialize;
 
 use super::{Description, Options, describe};
-use crate::access;
-use crate::group::inspect::no_such_group;
-use crate::output::{Report, printable};
-use crate::watch::watch;
 
 #[derive(Serialize)]
 struct Watched {

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail};
+use ottla_cli_base::share;
 use ottla_client::{Client, told};
 use ottla_platform::shell::{command_for, flag_with};
 
 use super::logs::Place;
-use crate::group::share;
 
 pub(super) struct Bookmark {
     name: String,

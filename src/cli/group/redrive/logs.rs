@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
+use ottla_cli_base::patience::may_pass;
 use ottla_client::{
     At, Client, ClientError, Isolation, Link, Metadata, RETRY_BACKOFF, Topics, told,
 };
@@ -19,7 +20,6 @@ use ottla_wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicP
 use ottla_wire::records::Records;
 use tokio::time::{Instant, sleep};
 
-use crate::patience::may_pass;
 use crate::topic::how_to_restore;
 
 /// A broker sends the first batch even if it is larger.

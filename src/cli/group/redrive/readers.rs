@@ -7,7 +7,7 @@ use ottla_client::{Client, Topics, message};
 use ottla_telemetry::listing::listed;
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 
-use crate::group::share;
+use ottla_cli_base::share;
 
 pub(super) async fn warning(client: &mut Client, group: &str, topics: &[String]) -> Option<String> {
     match others(client, group, topics).await {

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use jiff::{Span, SpanRelativeTo};
 use ottla_telemetry::clock;
 
-use crate::value::{moment_ms, rfc3339};
+use ottla_cli_base::value::{moment_ms, rfc3339};
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]

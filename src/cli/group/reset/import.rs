@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
+use ottla_cli_base::{Reporting, input_file, inspect, say};
 use ottla_client::Topics;
 use ottla_platform::collect::CollectTree as _;
 
 use super::goal::Goal;
 use super::{Reset, check_group, conclude, of_scopes, plan};
+use crate::group::offsets_file;
 use crate::group::scope::TopicScope;
-use crate::group::{inspect, offsets_file};
-use crate::{Reporting, input_file, say};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

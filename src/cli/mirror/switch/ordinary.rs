@@ -5,13 +5,13 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use ottla_cli_base::waiting::Waiting;
 use ottla_client::mirror::MirrorStatus;
 use ottla_telemetry::listing::listed;
 
 use super::UNCHANGED;
 use super::pair::{NO_STANDBY, Pair};
 use crate::mirror::receipt::{Outcome, STILL_WRITTEN};
-use crate::waiting::Waiting;
 
 /// A source that is back after an outage must receive no record for this long before it is
 /// reversed.

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use ottla_cli_base::output::{print, printable};
+use ottla_cli_base::waiting::Waiting;
 use ottla_client::Client;
 use ottla_client::mirror::{MirrorStatus, Order, PartitionState, Receipt};
 use ottla_metadata::mirror::MirrorState;
@@ -13,8 +15,6 @@ use crate::mirror::progress::{faults, partitions};
 use crate::mirror::promote::Promotion;
 use crate::mirror::receipt::{Action, Outcome};
 use crate::mirror::{find, repeat, send};
-use crate::output::{print, printable};
-use crate::waiting::Waiting;
 
 const CANNOT_FOLLOW: &str = "the other cluster cannot follow this one. The following error comes from that cluster, so \"here\", \
     \"this\" and \"local\" mean the other cluster";
@@ -51,7 +51,7 @@ impl<'a> Pair<'a> {
 
     pub(super) fn print(&self, switch: &Switch<'_>) -> Result<()> {
         let outcomes = switch.promotion.iter().chain(&switch.reversal);
-        crate::consequences::record(outcomes.flat_map(Outcome::consequences));
+        ottla_cli_base::consequences::record(outcomes.flat_map(Outcome::consequences));
         print(switch, self.options.mirror.reporting.format())
     }
 
@@ -158,7 +158,7 @@ async fn await_start(client: &mut Client, name: &str, within: Duration) -> Resul
         let is_copying = partitions(&status).all(|it| it.state == PartitionState::Mirroring);
         if is_copying && status.sync.synced_at_ms.is_some() && faults(&status).is_none() {
             if !status.complete {
-                crate::say(&format!(
+                ottla_cli_base::say(&format!(
                     "note: the standby is catching up; `ottla mirror status {name} --wait` there waits for it"
                 ));
             }

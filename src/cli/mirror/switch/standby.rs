@@ -4,6 +4,9 @@
 use std::io;
 
 use anyhow::{Context as _, Error, Result, anyhow, ensure};
+use ottla_cli_base::output::Report as _;
+use ottla_cli_base::waiting::Waiting;
+use ottla_cli_base::{confirm, say};
 use ottla_client::message;
 use ottla_client::mirror::{MirrorStatus, Order, PartitionState};
 use ottla_metadata::mirror::MirrorState;
@@ -14,9 +17,6 @@ use super::{AT_SOURCE, Switch, UNCHANGED};
 use crate::mirror::progress::{Lag, partitions};
 use crate::mirror::receipt::Outcome;
 use crate::mirror::{Declined, find, site};
-use crate::output::Report as _;
-use crate::waiting::Waiting;
-use crate::{confirm, say};
 
 /// The source stays writable while the copy is further behind than this, because its clients would
 /// wait for the whole backlog.

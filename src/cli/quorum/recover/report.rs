@@ -2,8 +2,9 @@
 
 use std::io::{self, Write};
 
+use ottla_cli_base::output::{Table, joined, printable};
+
 use super::{Plan, Position, RecoveryReport};
-use crate::output::{Report, Table, joined, printable};
 
 pub(super) fn write_findings(report: &RecoveryReport, out: &mut dyn Write) -> io::Result<()> {
     let node = report.inventory.node;
@@ -26,7 +27,7 @@ pub(super) fn write_findings(report: &RecoveryReport, out: &mut dyn Write) -> io
         )?;
     }
     match &report.plan {
-        Some(plan) => plan.write_table(out)?,
+        Some(plan) => write_plan(plan, out)?,
         None => writeln!(
             out,
             "The node sets its metadata aside, keeps its partitions, and copies the recovered metadata.\n\
@@ -39,77 +40,75 @@ pub(super) fn write_findings(report: &RecoveryReport, out: &mut dyn Write) -> io
     Ok(())
 }
 
-impl Report for Plan {
-    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        writeln!(
-            out,
-            "Any later change to topics, settings, users, ACLs or quotas is lost."
-        )?;
-        for (title, nodes) in [
-            ("Nodes that count as lost", &self.lost_nodes),
-            (
-                "Nodes that must rejoin before their partitions get leaders",
-                &self.awaited_nodes,
-            ),
-        ] {
-            if !nodes.is_empty() {
-                writeln!(out, "{title}: {}", joined(nodes))?;
-            }
+fn write_plan(plan: &Plan, out: &mut dyn Write) -> io::Result<()> {
+    writeln!(
+        out,
+        "Any later change to topics, settings, users, ACLs or quotas is lost."
+    )?;
+    for (title, nodes) in [
+        ("Nodes that count as lost", &plan.lost_nodes),
+        (
+            "Nodes that must rejoin before their partitions get leaders",
+            &plan.awaited_nodes,
+        ),
+    ] {
+        if !nodes.is_empty() {
+            writeln!(out, "{title}: {}", joined(nodes))?;
         }
-        for (title, topics) in [
-            (
-                "A replica survives that was in sync at that entry. Records that reached only lost nodes later are lost",
-                &self.in_sync,
-            ),
-            (
-                "No surviving replica is known to have been in sync. Acknowledged records may be lost",
-                &self.behind,
-            ),
-            (
-                "No surviving replica has a log. Either nothing was ever written, or all records are lost",
-                &self.empty,
-            ),
-            ("No replica survives. All records are lost", &self.lost),
-        ] {
-            if !topics.is_empty() {
-                writeln!(out, "\n{title}:")?;
-                let mut table = Table::new(&["TOPIC", "PARTITIONS"]);
-                for one in topics {
-                    table.row([&one.topic, &ranges(&one.partitions)]);
-                }
-                table.write(out)?;
-            }
-        }
-        if self.unknown.is_empty() {
-            return Ok(());
-        }
-        writeln!(
-            out,
-            "\nThe metadata does not know these logs. They are kept, and served if you add --adopt or --adopt-all:"
-        )?;
-        let mut table = Table::new(&[
-            "TOPIC",
-            "ID",
-            "NODE",
-            "PARTITIONS",
-            "BYTES",
-            "DISPLACED",
-            "ADOPTED AS",
-        ]);
-        for one in &self.unknown {
-            let name = one.adopted_as.as_deref().unwrap_or_default();
-            table.row([
-                &one.topic,
-                &one.topic_id,
-                &one.node,
-                &ranges(&one.partitions),
-                &one.bytes,
-                &one.displaced,
-                &name,
-            ]);
-        }
-        table.write(out)
     }
+    for (title, topics) in [
+        (
+            "A replica survives that was in sync at that entry. Records that reached only lost nodes later are lost",
+            &plan.in_sync,
+        ),
+        (
+            "No surviving replica is known to have been in sync. Acknowledged records may be lost",
+            &plan.behind,
+        ),
+        (
+            "No surviving replica has a log. Either nothing was ever written, or all records are lost",
+            &plan.empty,
+        ),
+        ("No replica survives. All records are lost", &plan.lost),
+    ] {
+        if !topics.is_empty() {
+            writeln!(out, "\n{title}:")?;
+            let mut table = Table::new(&["TOPIC", "PARTITIONS"]);
+            for one in topics {
+                table.row([&one.topic, &ranges(&one.partitions)]);
+            }
+            table.write(out)?;
+        }
+    }
+    if plan.unknown.is_empty() {
+        return Ok(());
+    }
+    writeln!(
+        out,
+        "\nThe metadata does not know these logs. They are kept, and served if you add --adopt or --adopt-all:"
+    )?;
+    let mut table = Table::new(&[
+        "TOPIC",
+        "ID",
+        "NODE",
+        "PARTITIONS",
+        "BYTES",
+        "DISPLACED",
+        "ADOPTED AS",
+    ]);
+    for one in &plan.unknown {
+        let name = one.adopted_as.as_deref().unwrap_or_default();
+        table.row([
+            &one.topic,
+            &one.topic_id,
+            &one.node,
+            &ranges(&one.partitions),
+            &one.bytes,
+            &one.displaced,
+            &name,
+        ]);
+    }
+    table.write(out)
 }
 
 /// Ascending numbers as `0-3,7`.
@@ -122,19 +121,17 @@ fn ranges(numbers: &[i32]) -> String {
     joined(&runs.collect::<Vec<_>>())
 }
 
-impl Report for RecoveryReport {
-    fn write_table(&self, out: &mut dyn Write) -> io::Result<()> {
-        write_findings(self, out)?;
-        let next = match (self.done, &self.plan) {
-            (false, _) => "This was a dry run. Nothing was changed.",
-            (true, None) => {
-                "The node belongs to the recovered cluster now. Start it with its usual flags."
-            }
-            (true, Some(_)) => {
-                "The quorum is recovered, with this node as its only voter. Start the node with its usual flags.\n\
+pub(super) fn write_table(report: &RecoveryReport, out: &mut dyn Write) -> io::Result<()> {
+    write_findings(report, out)?;
+    let next = match (report.done, &report.plan) {
+        (false, _) => "This was a dry run. Nothing was changed.",
+        (true, None) => {
+            "The node belongs to the recovered cluster now. Start it with its usual flags."
+        }
+        (true, Some(_)) => {
+            "The quorum is recovered, with this node as its only voter. Start the node with its usual flags.\n\
                  Then run `ottla quorum recover --rejoin` on each other node that has data, and replace lost nodes with empty ones."
-            }
-        };
-        writeln!(out, "\n{next}")
-    }
+        }
+    };
+    writeln!(out, "\n{next}")
 }

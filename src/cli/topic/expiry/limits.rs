@@ -11,7 +11,7 @@ use ottla_config::topic_keys::{
     TopicKey,
 };
 
-use crate::value::{bytes, span};
+use ottla_cli_base::value::{bytes, span};
 
 /// The settings that decide which records a topic keeps.
 pub(super) const KEYS: [&TopicKey; 5] = [

@@ -1,12 +1,12 @@
 //! Finds what a change of settings loses other than by tightening retention or compaction.
 
+use ottla_cli_base::consequences::{Consequence, Loss, of_unclean_election, survey};
 use ottla_client::{Client, Topics};
 use ottla_config::broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT;
 use ottla_config::topic_keys::{CLEANUP_POLICY, UNCLEAN_LEADER_ELECTION_ENABLE};
 use ottla_telemetry::listing::listed;
 
 use super::{Edit, Level, Operation, concerned};
-use crate::consequences::{Consequence, Loss, of_unclean_election, survey};
 use crate::log_dirs;
 use crate::topic::{is_internal, restorable};
 
