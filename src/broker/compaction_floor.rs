@@ -25,7 +25,7 @@ use ottla_wire::messages::describe_logs::{
 use tokio::task::JoinSet;
 
 use super::Broker;
-use super::handler::named_logs::PARTITIONS_MAX;
+use crate::handler::replicas::named_logs::PARTITIONS_MAX;
 
 /// Each compacted log has a floor, the offset below which the cleaner may remove tombstones and
 /// markers. The floors are updated this many times per `log.cleaner.backoff.ms`, so that a log

@@ -1,7 +1,7 @@
 //! Routes each request to the handler of its API, or forwards it to the controller.
 //!
 //! A typical handler is `async fn handle<'r>(cx: &Context, request: XRequest<'r>) -> XResponse<'r>`
-//! in `handler/x.rs`, and finds the API version in `cx.version`. The connection's later requests
+//! in `handler/AREA/x.rs`, and finds the API version in `cx.version`. The connection's later requests
 //! usually do not start until the handler has finished.
 //!
 //! Produce and Fetch do their own decoding and encoding, because they must wait without blocking
@@ -312,7 +312,7 @@ fn is_long_running_request(cx: &Context, body: &Body) -> bool {
         | ApiKey::PushTelemetry => true,
         _ if body.frame.len() >= OFFLOADED_REQUEST_BYTES_MIN => true,
         ApiKey::JoinGroup => body.frame.len() >= OFFLOADED_JOIN_GROUP_BYTES_MIN,
-        ApiKey::Metadata => handler::metadata::is_expensive_to_answer(cx, body),
+        ApiKey::Metadata => handler::topics::metadata::is_expensive_to_answer(cx, body),
         ApiKey::OffsetFetch => {
             let request =
                 messages::offset_fetch::OffsetFetchRequest::decode(&mut body.reader(), cx.version);
@@ -358,13 +358,15 @@ fn is_login_the_only_access_control(broker: &Broker) -> bool {
 fn is_exempt_from_forwarding(cx: &Context, body: &Body) -> bool {
     match cx.api {
         ApiKey::IncrementalAlterConfigs => {
-            handler::incremental_alter_configs::changes_only_loggers(cx, body)
+            handler::configs::incremental_alter_configs::changes_only_loggers(cx, body)
         }
-        ApiKey::UpdateFeatures => handler::update_features::is_refused_without_forwarding(cx, body),
+        ApiKey::UpdateFeatures => {
+            handler::cluster::update_features::is_refused_without_forwarding(cx, body)
+        }
         // Do not forward the following APIs if the feature level is too low for them, but refuse
         // the request on this node. The controller may run an older release, which could not tell
         // the client why the request fails.
-        ApiKey::ElectReplica => handler::elect_replica::is_feature_level_too_low(cx),
+        ApiKey::ElectReplica => handler::replicas::elect_replica::is_feature_level_too_low(cx),
         ApiKey::RestoreTopic | ApiKey::PurgeTopic | ApiKey::DeferTxnMarker => {
             !cx.broker.metadata.load().supports(Feature::KeptTopics)
         }
@@ -386,10 +388,10 @@ fn is_exempt_from_forwarding(cx: &Context, body: &Body) -> bool {
 /// this broker. If the request changes this broker's `cordoned.log.dirs`, also waits for the change
 /// to take effect.
 async fn check_local_paths_and_forward(cx: Context, body: Body) -> Reply {
-    if let Some(refusal) = handler::own_paths::refuse_unusable_paths(&cx, &body).await {
+    if let Some(refusal) = handler::configs::own_paths::refuse_unusable_paths(&cx, &body).await {
         return refusal;
     }
-    let confirmation = handler::own_paths::wait_for_cordoned_dirs_change(&cx, &body);
+    let confirmation = handler::configs::own_paths::wait_for_cordoned_dirs_change(&cx, &body);
     let reply = super::own_loggers::apply_log_levels_and_forward_rest(cx, body).await;
     confirmation.await.unwrap_or(reply)
 }
@@ -437,17 +439,17 @@ fn reply_from_controller(cx: &Context, answer: &[u8]) -> Reply {
 /// Trailing bytes after the message are ignored, as in Kafka, because librdkafka's Metadata
 /// requests have some.
 macro_rules! handle {
-    ($cx:ident, $body:ident, $module:ident :: $request:ident) => {
-        handle!(held, $cx, $body, $module::$request)
+    ($cx:ident, $body:ident, $area:ident :: $module:ident :: $request:ident) => {
+        handle!(held, $cx, $body, $area::$module::$request)
     };
-    ($reply:ident, $cx:ident, $body:ident, $module:ident :: $request:ident) => {
+    ($reply:ident, $cx:ident, $body:ident, $area:ident :: $module:ident :: $request:ident) => {
         Reply::$reply(async move {
             let mut reader = $body.reader();
             let request = match messages::$module::$request::decode(&mut reader, $cx.version) {
                 Ok(request) => request,
                 Err(error) => return $cx.close_as_malformed(error),
             };
-            let response = handler::$module::handle(&$cx, request).await;
+            let response = handler::$area::$module::handle(&$cx, request).await;
             $cx.respond(|writer| response.encode(writer, $cx.version))
         })
     };
@@ -460,207 +462,304 @@ fn dispatch(cx: Context, body: Body) -> Reply {
                 QuotaKey::ProducerByteRate,
                 count_as_f64(body.frame.len() as u64),
             );
-            handler::produce::start(cx, body)
+            handler::records::produce::start(cx, body)
         }
-        ApiKey::Fetch => handler::fetch::start_fetch(cx, body),
-        ApiKey::ListOffsets => handle!(cx, body, list_offsets::ListOffsetsRequest),
+        ApiKey::Fetch => handler::records::fetch::start_fetch(cx, body),
+        ApiKey::ListOffsets => handle!(cx, body, records::list_offsets::ListOffsetsRequest),
         ApiKey::FindCoordinator => {
-            handle!(cx, body, find_coordinator::FindCoordinatorRequest)
+            handle!(cx, body, group::find_coordinator::FindCoordinatorRequest)
         }
-        ApiKey::ApiVersions => handle!(cx, body, api_versions::ApiVersionsRequest),
-        ApiKey::Metadata => match handler::metadata::all_topics_cache_slot(&cx, &body) {
-            Some(made) => handler::metadata::answer_all_topics(cx, body, made),
-            None => handle!(cx, body, metadata::MetadataRequest),
+        ApiKey::ApiVersions => handle!(cx, body, cluster::api_versions::ApiVersionsRequest),
+        ApiKey::Metadata => match handler::topics::metadata::all_topics_cache_slot(&cx, &body) {
+            Some(made) => handler::topics::metadata::answer_all_topics(cx, body, made),
+            None => handle!(cx, body, topics::metadata::MetadataRequest),
         },
-        ApiKey::CreateTopics => handle!(cx, body, create_topics::CreateTopicsRequest),
-        ApiKey::DeleteTopics => handle!(cx, body, delete_topics::DeleteTopicsRequest),
-        ApiKey::InitProducerId => handle!(cx, body, init_producer_id::InitProducerIdRequest),
-        ApiKey::DescribeConfigs => handle!(cx, body, describe_configs::DescribeConfigsRequest),
-        ApiKey::AlterConfigs => handle!(cx, body, alter_configs::AlterConfigsRequest),
+        ApiKey::CreateTopics => handle!(cx, body, topics::create_topics::CreateTopicsRequest),
+        ApiKey::DeleteTopics => handle!(cx, body, topics::delete_topics::DeleteTopicsRequest),
+        ApiKey::InitProducerId => handle!(
+            cx,
+            body,
+            transaction::init_producer_id::InitProducerIdRequest
+        ),
+        ApiKey::DescribeConfigs => {
+            handle!(cx, body, configs::describe_configs::DescribeConfigsRequest)
+        }
+        ApiKey::AlterConfigs => handle!(cx, body, configs::alter_configs::AlterConfigsRequest),
         ApiKey::CreatePartitions => {
-            handle!(cx, body, create_partitions::CreatePartitionsRequest)
+            handle!(cx, body, topics::create_partitions::CreatePartitionsRequest)
         }
         ApiKey::IncrementalAlterConfigs => {
             handle!(
                 cx,
                 body,
-                incremental_alter_configs::IncrementalAlterConfigsRequest
+                configs::incremental_alter_configs::IncrementalAlterConfigsRequest
             )
         }
-        ApiKey::ElectLeaders => handle!(cx, body, elect_leaders::ElectLeadersRequest),
-        ApiKey::ElectReplica => handle!(cx, body, elect_replica::ElectReplicaRequest),
+        ApiKey::ElectLeaders => handle!(cx, body, replicas::elect_leaders::ElectLeadersRequest),
+        ApiKey::ElectReplica => handle!(cx, body, replicas::elect_replica::ElectReplicaRequest),
         ApiKey::AlterPartitionReassignments => {
             handle!(
                 cx,
                 body,
-                alter_partition_reassignments::AlterPartitionReassignmentsRequest
+                replicas::alter_partition_reassignments::AlterPartitionReassignmentsRequest
             )
         }
         ApiKey::ListPartitionReassignments => {
             handle!(
                 cx,
                 body,
-                list_partition_reassignments::ListPartitionReassignmentsRequest
+                replicas::list_partition_reassignments::ListPartitionReassignmentsRequest
             )
         }
-        ApiKey::DescribeQuorum => handle!(cx, body, describe_quorum::DescribeQuorumRequest),
-        ApiKey::AddRaftVoter => handle!(cx, body, add_raft_voter::AddRaftVoterRequest),
-        ApiKey::RemoveRaftVoter => handle!(cx, body, remove_raft_voter::RemoveRaftVoterRequest),
-        ApiKey::TransferQuorum => handle!(cx, body, transfer_quorum::TransferQuorumRequest),
-        ApiKey::DescribeNodes => handle!(cx, body, describe_nodes::DescribeNodesRequest),
-        ApiKey::DescribeMirrors => handle!(cx, body, describe_mirrors::DescribeMirrorsRequest),
-        ApiKey::ManageMirror => handle!(cx, body, manage_mirror::ManageMirrorRequest),
-        ApiKey::UpdateMirror => handle!(cx, body, update_mirror::UpdateMirrorRequest),
-        ApiKey::DescribeRemote => handle!(cx, body, describe_remote::DescribeRemoteRequest),
-        ApiKey::ManageRemote => handle!(cx, body, manage_remote::ManageRemoteRequest),
-        ApiKey::UpdateRemote => handle!(cx, body, update_remote::UpdateRemoteRequest),
-        ApiKey::CoordinateRemote => handle!(cx, body, coordinate_remote::CoordinateRemoteRequest),
-        ApiKey::ReadProducers => handle!(cx, body, read_producers::ReadProducersRequest),
-        ApiKey::DescribeCluster => handle!(cx, body, describe_cluster::DescribeClusterRequest),
-        ApiKey::UpdateFeatures => handle!(cx, body, update_features::UpdateFeaturesRequest),
+        ApiKey::DescribeQuorum => {
+            handle!(cx, body, cluster::describe_quorum::DescribeQuorumRequest)
+        }
+        ApiKey::AddRaftVoter => handle!(cx, body, cluster::add_raft_voter::AddRaftVoterRequest),
+        ApiKey::RemoveRaftVoter => {
+            handle!(cx, body, cluster::remove_raft_voter::RemoveRaftVoterRequest)
+        }
+        ApiKey::TransferQuorum => {
+            handle!(cx, body, cluster::transfer_quorum::TransferQuorumRequest)
+        }
+        ApiKey::DescribeNodes => handle!(cx, body, cluster::describe_nodes::DescribeNodesRequest),
+        ApiKey::DescribeMirrors => {
+            handle!(cx, body, copies::describe_mirrors::DescribeMirrorsRequest)
+        }
+        ApiKey::ManageMirror => handle!(cx, body, copies::manage_mirror::ManageMirrorRequest),
+        ApiKey::UpdateMirror => handle!(cx, body, copies::update_mirror::UpdateMirrorRequest),
+        ApiKey::DescribeRemote => handle!(cx, body, copies::describe_remote::DescribeRemoteRequest),
+        ApiKey::ManageRemote => handle!(cx, body, copies::manage_remote::ManageRemoteRequest),
+        ApiKey::UpdateRemote => handle!(cx, body, copies::update_remote::UpdateRemoteRequest),
+        ApiKey::CoordinateRemote => {
+            handle!(cx, body, copies::coordinate_remote::CoordinateRemoteRequest)
+        }
+        ApiKey::ReadProducers => handle!(cx, body, copies::read_producers::ReadProducersRequest),
+        ApiKey::DescribeCluster => {
+            handle!(cx, body, cluster::describe_cluster::DescribeClusterRequest)
+        }
+        ApiKey::UpdateFeatures => {
+            handle!(cx, body, cluster::update_features::UpdateFeaturesRequest)
+        }
         ApiKey::UnregisterBroker => {
-            handle!(cx, body, unregister_broker::UnregisterBrokerRequest)
+            handle!(
+                cx,
+                body,
+                cluster::unregister_broker::UnregisterBrokerRequest
+            )
         }
         ApiKey::ListConfigResources => {
-            handle!(cx, body, list_config_resources::ListConfigResourcesRequest)
+            handle!(
+                cx,
+                body,
+                configs::list_config_resources::ListConfigResourcesRequest
+            )
         }
         ApiKey::DescribeTopicPartitions => {
             handle!(
                 cx,
                 body,
-                describe_topic_partitions::DescribeTopicPartitionsRequest
+                topics::describe_topic_partitions::DescribeTopicPartitionsRequest
             )
         }
-        ApiKey::DeleteRecords => handle!(cx, body, delete_records::DeleteRecordsRequest),
+        ApiKey::DeleteRecords => handle!(cx, body, records::delete_records::DeleteRecordsRequest),
         ApiKey::OffsetForLeaderEpoch => {
             handle!(
                 cx,
                 body,
-                offset_for_leader_epoch::OffsetForLeaderEpochRequest
+                records::offset_for_leader_epoch::OffsetForLeaderEpochRequest
             )
         }
-        ApiKey::OffsetCommit => handle!(cx, body, offset_commit::OffsetCommitRequest),
-        ApiKey::OffsetFetch => handle!(cx, body, offset_fetch::OffsetFetchRequest),
-        ApiKey::JoinGroup => handle!(cx, body, join_group::JoinGroupRequest),
-        ApiKey::Heartbeat => handle!(cx, body, heartbeat::HeartbeatRequest),
-        ApiKey::LeaveGroup => handle!(cx, body, leave_group::LeaveGroupRequest),
-        ApiKey::SyncGroup => handle!(cx, body, sync_group::SyncGroupRequest),
-        ApiKey::DescribeGroups => handle!(cx, body, describe_groups::DescribeGroupsRequest),
-        ApiKey::ListGroups => handle!(cx, body, list_groups::ListGroupsRequest),
-        ApiKey::DeleteGroups => handle!(cx, body, delete_groups::DeleteGroupsRequest),
-        ApiKey::OffsetDelete => handle!(cx, body, offset_delete::OffsetDeleteRequest),
+        ApiKey::OffsetCommit => handle!(cx, body, group::offset_commit::OffsetCommitRequest),
+        ApiKey::OffsetFetch => handle!(cx, body, group::offset_fetch::OffsetFetchRequest),
+        ApiKey::JoinGroup => handle!(cx, body, group::join_group::JoinGroupRequest),
+        ApiKey::Heartbeat => handle!(cx, body, group::heartbeat::HeartbeatRequest),
+        ApiKey::LeaveGroup => handle!(cx, body, group::leave_group::LeaveGroupRequest),
+        ApiKey::SyncGroup => handle!(cx, body, group::sync_group::SyncGroupRequest),
+        ApiKey::DescribeGroups => handle!(cx, body, group::describe_groups::DescribeGroupsRequest),
+        ApiKey::ListGroups => handle!(cx, body, group::list_groups::ListGroupsRequest),
+        ApiKey::DeleteGroups => handle!(cx, body, group::delete_groups::DeleteGroupsRequest),
+        ApiKey::OffsetDelete => handle!(cx, body, group::offset_delete::OffsetDeleteRequest),
         ApiKey::ConsumerGroupHeartbeat => handle!(
             cx,
             body,
-            consumer_group_heartbeat::ConsumerGroupHeartbeatRequest
+            group::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest
         ),
         ApiKey::ConsumerGroupDescribe => handle!(
             cx,
             body,
-            consumer_group_describe::ConsumerGroupDescribeRequest
+            group::consumer_group_describe::ConsumerGroupDescribeRequest
         ),
-        ApiKey::ShareFetch => handler::share_fetch::start(cx, &body),
+        ApiKey::ShareFetch => handler::share::share_fetch::start(cx, &body),
         ApiKey::ShareGroupHeartbeat => {
-            handle!(cx, body, share_group_heartbeat::ShareGroupHeartbeatRequest)
+            handle!(
+                cx,
+                body,
+                share::share_group_heartbeat::ShareGroupHeartbeatRequest
+            )
         }
         ApiKey::ShareGroupDescribe => {
-            handle!(cx, body, share_group_describe::ShareGroupDescribeRequest)
+            handle!(
+                cx,
+                body,
+                share::share_group_describe::ShareGroupDescribeRequest
+            )
         }
-        ApiKey::ShareAcknowledge => handle!(cx, body, share_acknowledge::ShareAcknowledgeRequest),
+        ApiKey::ShareAcknowledge => {
+            handle!(cx, body, share::share_acknowledge::ShareAcknowledgeRequest)
+        }
         ApiKey::DescribeShareGroupOffsets => handle!(
             cx,
             body,
-            describe_share_group_offsets::DescribeShareGroupOffsetsRequest
+            share::describe_share_group_offsets::DescribeShareGroupOffsetsRequest
         ),
         ApiKey::AlterShareGroupOffsets => handle!(
             cx,
             body,
-            alter_share_group_offsets::AlterShareGroupOffsetsRequest
+            share::alter_share_group_offsets::AlterShareGroupOffsetsRequest
         ),
         ApiKey::DeleteShareGroupOffsets => handle!(
             cx,
             body,
-            delete_share_group_offsets::DeleteShareGroupOffsetsRequest
+            share::delete_share_group_offsets::DeleteShareGroupOffsetsRequest
         ),
-        ApiKey::TakeShareTurn => handle!(cx, body, take_share_turn::TakeShareTurnRequest),
+        ApiKey::TakeShareTurn => handle!(cx, body, share::take_share_turn::TakeShareTurnRequest),
         ApiKey::InspectSharePartitions => handle!(
             cx,
             body,
-            inspect_share_partitions::InspectSharePartitionsRequest
+            share::inspect_share_partitions::InspectSharePartitionsRequest
         ),
         // Let the connection's later requests run while this one waits, because another broker
         // sends the state of many share partitions over one connection.
         ApiKey::StoreShareState => {
-            handle!(waiting, cx, body, store_share_state::StoreShareStateRequest)
+            handle!(
+                waiting,
+                cx,
+                body,
+                share::store_share_state::StoreShareStateRequest
+            )
         }
         ApiKey::AlterReplicaLogDirs => {
-            handle!(cx, body, alter_replica_log_dirs::AlterReplicaLogDirsRequest)
+            handle!(
+                cx,
+                body,
+                replicas::alter_replica_log_dirs::AlterReplicaLogDirsRequest
+            )
         }
-        ApiKey::SaslHandshake => handle!(cx, body, sasl_handshake::SaslHandshakeRequest),
-        ApiKey::DescribeAcls => handle!(cx, body, describe_acls::DescribeAclsRequest),
-        ApiKey::CreateAcls => handle!(cx, body, create_acls::CreateAclsRequest),
-        ApiKey::DeleteAcls => handle!(cx, body, delete_acls::DeleteAclsRequest),
-        ApiKey::SaslAuthenticate => handle!(cx, body, sasl_authenticate::SaslAuthenticateRequest),
+        ApiKey::SaslHandshake => handle!(cx, body, security::sasl_handshake::SaslHandshakeRequest),
+        ApiKey::DescribeAcls => handle!(cx, body, security::describe_acls::DescribeAclsRequest),
+        ApiKey::CreateAcls => handle!(cx, body, security::create_acls::CreateAclsRequest),
+        ApiKey::DeleteAcls => handle!(cx, body, security::delete_acls::DeleteAclsRequest),
+        ApiKey::SaslAuthenticate => handle!(
+            cx,
+            body,
+            security::sasl_authenticate::SaslAuthenticateRequest
+        ),
         ApiKey::DescribeClientQuotas => handle!(
             cx,
             body,
-            describe_client_quotas::DescribeClientQuotasRequest
+            security::describe_client_quotas::DescribeClientQuotasRequest
         ),
         ApiKey::AlterClientQuotas => {
-            handle!(cx, body, alter_client_quotas::AlterClientQuotasRequest)
+            handle!(
+                cx,
+                body,
+                security::alter_client_quotas::AlterClientQuotasRequest
+            )
         }
         ApiKey::DescribeUserScramCredentials => handle!(
             cx,
             body,
-            describe_user_scram_credentials::DescribeUserScramCredentialsRequest
+            security::describe_user_scram_credentials::DescribeUserScramCredentialsRequest
         ),
         ApiKey::AlterUserScramCredentials => handle!(
             cx,
             body,
-            alter_user_scram_credentials::AlterUserScramCredentialsRequest
+            security::alter_user_scram_credentials::AlterUserScramCredentialsRequest
         ),
-        ApiKey::AddOffsetsToTxn => handle!(cx, body, add_offsets_to_txn::AddOffsetsToTxnRequest),
-        ApiKey::EndTxn => handle!(cx, body, end_txn::EndTxnRequest),
-        ApiKey::TxnOffsetCommit => handle!(cx, body, txn_offset_commit::TxnOffsetCommitRequest),
+        ApiKey::AddOffsetsToTxn => handle!(
+            cx,
+            body,
+            transaction::add_offsets_to_txn::AddOffsetsToTxnRequest
+        ),
+        ApiKey::EndTxn => handle!(cx, body, transaction::end_txn::EndTxnRequest),
+        ApiKey::TxnOffsetCommit => handle!(
+            cx,
+            body,
+            transaction::txn_offset_commit::TxnOffsetCommitRequest
+        ),
         ApiKey::DescribeProducers => {
-            handle!(cx, body, describe_producers::DescribeProducersRequest)
+            handle!(
+                cx,
+                body,
+                transaction::describe_producers::DescribeProducersRequest
+            )
         }
         ApiKey::DescribeTransactions => {
-            handle!(cx, body, describe_transactions::DescribeTransactionsRequest)
+            handle!(
+                cx,
+                body,
+                transaction::describe_transactions::DescribeTransactionsRequest
+            )
         }
-        ApiKey::ListTransactions => handle!(cx, body, list_transactions::ListTransactionsRequest),
+        ApiKey::ListTransactions => handle!(
+            cx,
+            body,
+            transaction::list_transactions::ListTransactionsRequest
+        ),
         ApiKey::GetTelemetrySubscriptions => handle!(
             cx,
             body,
-            get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest
+            monitoring::get_telemetry_subscriptions::GetTelemetrySubscriptionsRequest
         ),
-        ApiKey::PushTelemetry => handle!(cx, body, push_telemetry::PushTelemetryRequest),
+        ApiKey::PushTelemetry => {
+            handle!(cx, body, monitoring::push_telemetry::PushTelemetryRequest)
+        }
         // Do not make the connection's later requests wait for this one. These versions come from
         // other brokers, each of which verifies many transactions over one connection.
         ApiKey::AddPartitionsToTxn
-            if cx.version >= handler::add_partitions_to_txn::FIRST_INTER_BROKER_VERSION =>
+            if cx.version
+                >= handler::transaction::add_partitions_to_txn::FIRST_INTER_BROKER_VERSION =>
         {
             handle!(
                 waiting,
                 cx,
                 body,
-                add_partitions_to_txn::AddPartitionsToTxnRequest
+                transaction::add_partitions_to_txn::AddPartitionsToTxnRequest
             )
         }
         ApiKey::AddPartitionsToTxn => {
-            handle!(cx, body, add_partitions_to_txn::AddPartitionsToTxnRequest)
+            handle!(
+                cx,
+                body,
+                transaction::add_partitions_to_txn::AddPartitionsToTxnRequest
+            )
         }
         ApiKey::WriteTxnMarkers => {
-            handle!(waiting, cx, body, write_txn_markers::WriteTxnMarkersRequest)
+            handle!(
+                waiting,
+                cx,
+                body,
+                transaction::write_txn_markers::WriteTxnMarkersRequest
+            )
         }
         ApiKey::CallRegistry => handler::call_registry::start(cx, body),
-        ApiKey::DescribeLogDirs => handle!(cx, body, describe_log_dirs::DescribeLogDirsRequest),
-        ApiKey::DescribeLogs => handle!(cx, body, describe_logs::DescribeLogsRequest),
-        ApiKey::ReadLogRange => handle!(cx, body, read_log_range::ReadLogRangeRequest),
-        ApiKey::RepairLogs => handle!(cx, body, repair_logs::RepairLogsRequest),
-        ApiKey::ListKeptTopics => handle!(cx, body, list_kept_topics::ListKeptTopicsRequest),
-        ApiKey::RestoreTopic => handle!(cx, body, restore_topic::RestoreTopicRequest),
-        ApiKey::PurgeTopic => handle!(cx, body, purge_topic::PurgeTopicRequest),
-        ApiKey::DeferTxnMarker => handle!(cx, body, defer_txn_marker::DeferTxnMarkerRequest),
+        ApiKey::DescribeLogDirs => handle!(
+            cx,
+            body,
+            replicas::describe_log_dirs::DescribeLogDirsRequest
+        ),
+        ApiKey::DescribeLogs => handle!(cx, body, replicas::describe_logs::DescribeLogsRequest),
+        ApiKey::ReadLogRange => handle!(cx, body, replicas::read_log_range::ReadLogRangeRequest),
+        ApiKey::RepairLogs => handle!(cx, body, replicas::repair_logs::RepairLogsRequest),
+        ApiKey::ListKeptTopics => {
+            handle!(cx, body, topics::list_kept_topics::ListKeptTopicsRequest)
+        }
+        ApiKey::RestoreTopic => handle!(cx, body, topics::restore_topic::RestoreTopicRequest),
+        ApiKey::PurgeTopic => handle!(cx, body, topics::purge_topic::PurgeTopicRequest),
+        ApiKey::DeferTxnMarker => handle!(
+            cx,
+            body,
+            transaction::defer_txn_marker::DeferTxnMarkerRequest
+        ),
     }
 }

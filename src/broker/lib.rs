@@ -169,7 +169,7 @@ pub struct Broker {
     long_requests: LongRequestPool,
     backlog_lookups: Arc<Semaphore>,
     recently_live: RecentlyLiveBrokers,
-    all_topics: handler::metadata::AllTopicsCache,
+    all_topics: handler::topics::metadata::AllTopicsCache,
     lost_ranges: repair::LostRanges,
     scrubber: scrub::Scrubber,
     problem_checks: Mutex<problems::ProblemCheckState>,
@@ -248,7 +248,7 @@ impl Broker {
             long_requests: LongRequestPool::default(),
             backlog_lookups: Arc::new(Semaphore::new(backlog::CONCURRENT_LOOKUPS_MAX)),
             recently_live: RecentlyLiveBrokers::default(),
-            all_topics: handler::metadata::AllTopicsCache::default(),
+            all_topics: handler::topics::metadata::AllTopicsCache::default(),
             lost_ranges: repair::LostRanges::default(),
             scrubber: scrub::Scrubber::default(),
         }

@@ -30,7 +30,7 @@ use ottla_wire::writer::Writer;
 use crate::authorize::has_authorizer;
 use crate::context::{Body, ConnectionContext, Context};
 use crate::dispatch::{SIZE_PREFIX_BYTES, forward_or_handle_locally, handle_locally};
-use crate::handler::create_topics::hide_configs_if_unauthorized;
+use crate::handler::topics::create_topics::hide_configs_if_unauthorized;
 
 impl Context {
     pub(crate) fn is_authorization_dry_run(&self) -> bool {

@@ -8,8 +8,8 @@ use std::task::{Wake, Waker};
 
 use bytes::Bytes;
 use ottla::broker::fetch_session::{Grant, PartitionAsk, PartitionKey, SessionAsk, TopicKey};
-use ottla::broker::handler::fetch::read::{PartitionRead, Reader, progress_of, read_led};
-use ottla::broker::handler::fetch::{Follower, standing};
+use ottla::broker::handler::records::fetch::read::{PartitionRead, Reader, progress_of, read_led};
+use ottla::broker::handler::records::fetch::{Follower, standing};
 use ottla::fetcher::{Accepted, Ask, Position, said};
 use ottla::metadata::{ImageVersion, MetadataImage};
 use ottla::replica::following::Answer;

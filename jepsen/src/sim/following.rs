@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ottla::broker::fetch_session::Grant;
-use ottla::broker::handler::fetch::Follower;
+use ottla::broker::handler::records::fetch::Follower;
 use ottla::fetcher::{Ask, Limit, Partitions, Pipeline, Position, Purpose, Step, Window};
 use ottla::metadata::BrokerId;
 use ottla::replica::following::FetchOrder;

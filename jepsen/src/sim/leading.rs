@@ -13,7 +13,7 @@ use ottla::broker::fetch_session::{
     Admission, PartitionAsk, PartitionKey, Place, SessionAsk, SessionCache, TopicKey, Viewpoint,
     Visit,
 };
-use ottla::broker::handler::fetch::read::PartitionRead;
+use ottla::broker::handler::records::fetch::read::PartitionRead;
 use ottla::fetcher::{Accepted, Position, Purpose};
 use ottla::metadata::PartitionIndex;
 use ottla::replica::ReplicaKey;

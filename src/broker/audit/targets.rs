@@ -15,10 +15,10 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages as m;
 use ottla_wire::reader::{DecodeError, Reader};
 
-use crate::handler::acl_fields;
-use crate::handler::config_resource::{
+use crate::handler::configs::config_resource::{
     RESOURCE_TYPE_BROKER, RESOURCE_TYPE_CLIENT_METRICS, RESOURCE_TYPE_GROUP, RESOURCE_TYPE_TOPIC,
 };
+use crate::handler::security::acl_fields;
 
 /// One resource that a request affected, with its outcome. It becomes one line of the audit log.
 pub(crate) struct Target {

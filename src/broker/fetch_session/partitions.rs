@@ -28,7 +28,7 @@ use ottla_replica::{Replica, Watching};
 use ottla_security::groups::Groups;
 
 use super::{PARTITION_OVERHEAD_BYTES, PartitionAnswer, PartitionAsk, PartitionKey};
-use crate::handler::fetch::Follower;
+use crate::handler::records::fetch::Follower;
 
 /// A fetch session queues at most this many change notifications, plus
 /// `CHANGE_QUEUE_CAPACITY_PER_PARTITION` for each partition. If the queue overflows, the replicas

@@ -1,5 +1,20 @@
-//! Helpers for the group APIs: authorization, calls to the coordinator, and conversions of request
-//! fields and errors.
+//! The APIs of consumer groups, and their helpers: authorization, calls to the coordinator, and
+//! conversions of request fields and errors.
+
+pub(crate) mod consumer_group_describe;
+pub(crate) mod consumer_group_heartbeat;
+pub(super) mod coordinator_topic;
+pub(crate) mod delete_groups;
+pub(crate) mod describe_groups;
+pub(crate) mod find_coordinator;
+pub(crate) mod heartbeat;
+pub(crate) mod join_group;
+pub(crate) mod leave_group;
+pub(crate) mod list_groups;
+pub(crate) mod offset_commit;
+pub(crate) mod offset_delete;
+pub(crate) mod offset_fetch;
+pub(crate) mod sync_group;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -1,5 +1,17 @@
-//! Helpers for the user, ACL and quota APIs: authorization, calls to the controller, and a common
-//! error type.
+//! The APIs for users, ACLs and quotas, and their helpers: authorization, calls to the controller,
+//! and a common error type.
+
+pub(super) mod access_status;
+pub(crate) mod acl_fields;
+pub(crate) mod alter_client_quotas;
+pub(crate) mod alter_user_scram_credentials;
+pub(crate) mod create_acls;
+pub(crate) mod delete_acls;
+pub(crate) mod describe_acls;
+pub(crate) mod describe_client_quotas;
+pub(crate) mod describe_user_scram_credentials;
+pub(crate) mod sasl_authenticate;
+pub(crate) mod sasl_handshake;
 
 use std::borrow::Cow;
 

@@ -1,5 +1,16 @@
-//! Helpers for the share group APIs: calls to the coordinator, and hints about a partition's new
-//! leader.
+//! The APIs of share groups, and their helpers: calls to the coordinator, and hints about a
+//! partition's new leader.
+
+pub(crate) mod alter_share_group_offsets;
+pub(crate) mod delete_share_group_offsets;
+pub(crate) mod describe_share_group_offsets;
+pub(crate) mod inspect_share_partitions;
+pub(crate) mod share_acknowledge;
+pub(crate) mod share_fetch;
+pub(crate) mod share_group_describe;
+pub(crate) mod share_group_heartbeat;
+pub(crate) mod store_share_state;
+pub(crate) mod take_share_turn;
 
 use std::collections::BTreeMap;
 

@@ -35,6 +35,8 @@ use crate::context::ConnectionContext;
 use crate::controller_channel::{Carried, Carry, CarryClass, CarryError, ControllerChannel};
 use crate::controller_service::ControllerService;
 use crate::core::Core;
+use crate::handler::cluster::api_versions;
+use crate::handler::transaction::init_producer_id;
 use crate::{Broker, apply};
 
 const CLUSTER_ID: &str = "a-cluster-of-one";

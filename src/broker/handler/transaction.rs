@@ -1,4 +1,15 @@
-//! Authorization and error codes for the transaction APIs.
+//! The transaction APIs, with their authorization and error codes.
+
+pub(crate) mod add_offsets_to_txn;
+pub(crate) mod add_partitions_to_txn;
+pub(crate) mod defer_txn_marker;
+pub(crate) mod describe_producers;
+pub(crate) mod describe_transactions;
+pub(crate) mod end_txn;
+pub(crate) mod init_producer_id;
+pub(crate) mod list_transactions;
+pub(crate) mod txn_offset_commit;
+pub(crate) mod write_txn_markers;
 
 use ottla_coordinator::transaction::request::TxnError;
 use ottla_wire::api::ApiKey;

@@ -21,7 +21,7 @@ use super::{Origin, RestRequest, check_enabled};
 use crate::Broker;
 use crate::authorize::{Operation, Resource};
 use crate::context::Context;
-use crate::handler::create_topics::{request_auto_creation, topic_with_defaults};
+use crate::handler::topics::create_topics::{request_auto_creation, topic_with_defaults};
 use crate::peers::ConnectionKind;
 
 /// How long a schema registry call is retried. An attempt that is still running at the end of this

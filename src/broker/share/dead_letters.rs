@@ -33,11 +33,10 @@ use tokio::sync::Notify;
 
 use super::partition::SharePartition;
 use super::{log, warnings};
-use crate::Broker;
 use crate::context::{ConnectionContext, Context};
 use crate::dispatch::Dispatcher;
-use crate::handler::create_topics::{request_auto_creation, topic_with_defaults};
-use crate::partitions;
+use crate::handler::topics::create_topics::{request_auto_creation, topic_with_defaults};
+use crate::{Broker, partitions};
 use compose::{Copying, DeadLetterBatch, DeadLetterBatchBuilder};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ottla::broker::alter_partition;
 use ottla::broker::fetch_session::PartitionAsk;
-use ottla::broker::handler::fetch::{Follower, standing};
+use ottla::broker::handler::records::fetch::{Follower, standing};
 use ottla::controller::command::{Heartbeat, LogReport, RegisterBroker};
 use ottla::metadata::{BrokerEpoch, BrokerId, ImageVersion, Incarnation, MetadataImage};
 use ottla::replica::ReplicaKey;

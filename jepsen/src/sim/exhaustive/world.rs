@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla::broker::alter_partition;
 use ottla::broker::controller_service::{altering, partition_data};
-use ottla::broker::handler::fetch::Follower;
+use ottla::broker::handler::records::fetch::Follower;
 use ottla::controller::command::{AssignReplicas, ElectReplica};
 use ottla::controller::{
     ACTIVE_BROKER_REPORT_TIMEOUT, Command, OFFLINE_BROKER_REPORT_TIMEOUT, Outcome,

@@ -12,6 +12,10 @@ use ottla_wire::messages::unregister_broker::UnregisterBrokerRequest;
 use ottla_wire::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
 
 use super::*;
+use crate::handler::cluster::{unregister_broker, update_features};
+use crate::handler::configs::{
+    alter_configs, describe_configs, incremental_alter_configs, list_config_resources,
+};
 
 fn config_resource(kind: i8, name: &str) -> DescribeConfigsResource<'_> {
     DescribeConfigsResource {

@@ -9,6 +9,8 @@ use ottla_wire::messages::describe_topic_partitions::{
 };
 
 use super::*;
+use crate::handler::cluster::{describe_cluster, describe_quorum};
+use crate::handler::topics::describe_topic_partitions;
 
 fn topic_requests(names: &[&'static str]) -> Vec<TopicRequest<'static>> {
     names

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use super::*;
 use crate::assign_replicas;
+use crate::handler::replicas::{alter_replica_log_dirs, describe_log_dirs};
 use crate::lifecycle::{Lifecycle, Registration};
 
 const TWO_LOG_DIRS: &[(&str, &str)] = &[("log.dirs", "/data0,/data1")];
@@ -130,7 +131,13 @@ fn replicas_in_an_unusable_directory_are_shown_as_offline() {
             topics: Some(vec![topic]),
             ..MetadataRequest::default()
         };
-        let shown = call_api!(world, Metadata, 13, super::super::metadata::handle, request);
+        let shown = call_api!(
+            world,
+            Metadata,
+            13,
+            crate::handler::topics::metadata::handle,
+            request
+        );
         let all = shown.topics[0].partitions.iter();
         let offline = all.filter(|partition| {
             let is_offline = partition.offline_replicas == [1];

@@ -4,6 +4,7 @@ use ottla_wire::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
 use ottla_wire::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 
 use super::*;
+use crate::handler::group::{consumer_group_describe, consumer_group_heartbeat};
 
 /// The KIP-848 consumer protocol is disabled if `group.coordinator.rebalance.protocols` does not
 /// list `consumer`.

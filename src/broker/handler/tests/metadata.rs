@@ -5,8 +5,9 @@ use ottla_wire::Uuid;
 use ottla_wire::messages::describe_cluster::DescribeClusterRequest;
 use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 
-use super::super::metadata::handle;
 use super::*;
+use crate::handler::cluster::{api_versions, describe_cluster};
+use crate::handler::topics::metadata::handle;
 use crate::partitions::advertised_endpoint;
 
 fn topic_by_name(name: &str) -> MetadataRequestTopic<'_> {
@@ -338,8 +339,10 @@ fn a_response_with_many_partitions_is_built_on_another_thread() {
             request.encode(&mut writer, 12);
             let frame = writer.finish().unwrap().into_bytes().unwrap().into();
             let cx = world.context(ApiKey::Metadata, 12);
-            let found =
-                crate::handler::metadata::is_expensive_to_answer(&cx, &Body { frame, start: 0 });
+            let found = crate::handler::topics::metadata::is_expensive_to_answer(
+                &cx,
+                &Body { frame, start: 0 },
+            );
             assert_eq!(found, is_long, "{name:?}");
         }
     });

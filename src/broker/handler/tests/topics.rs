@@ -11,6 +11,8 @@ use ottla_wire::messages::delete_topics::{DeleteTopicState, DeleteTopicsRequest}
 use ottla_wire::messages::elect_leaders::{ElectLeadersRequest, TopicPartitions};
 
 use super::*;
+use crate::handler::replicas::elect_leaders;
+use crate::handler::topics::{create_partitions, create_topics, delete_topics};
 
 fn creatable_topic(name: &str, partitions: i32) -> CreatableTopic<'_> {
     CreatableTopic {

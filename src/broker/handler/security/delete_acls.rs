@@ -1,0 +1,67 @@
+//! `DeleteAcls`: deletes the ACLs that match the filters, and returns them.
+
+use ottla_metadata::acl::{Acl, AclFilter};
+use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::delete_acls::{
+    DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
+};
+
+use super::{
+    Failure, acl_fields, ask_controller, check_access_to_acl_apis, error_code_and_message,
+};
+use crate::authorize::Operation;
+use crate::context::Context;
+
+pub(crate) async fn handle<'r>(
+    cx: &Context,
+    request: DeleteAclsRequest<'r>,
+) -> DeleteAclsResponse<'r> {
+    let access = check_access_to_acl_apis(cx, Operation::Alter);
+    let checked = request.filters.iter().map(|filter| {
+        access
+            .clone()
+            .and_then(|()| acl_fields::parse_filter(filter))
+    });
+    let checked: Vec<Result<AclFilter, Failure>> = checked.collect();
+    let valid: Vec<AclFilter> = checked.iter().flatten().cloned().collect();
+    let deleted = if valid.is_empty() {
+        Ok(Vec::new())
+    } else {
+        ask_controller(cx, cx.broker.admin.controller.delete_acls(valid)).await
+    };
+    let mut deleted = deleted.map(Vec::into_iter);
+    let results = checked.into_iter().map(|filter| {
+        let matched = filter.and_then(|_| match &mut deleted {
+            Ok(lists) => Ok(lists.next().unwrap_or_default()),
+            Err(failure) => Err(failure.clone()),
+        });
+        let (error_code, error_message) = error_code_and_message(&matched);
+        DeleteAclsFilterResult {
+            error_code,
+            error_message,
+            matching_acls: matched
+                .unwrap_or_default()
+                .into_iter()
+                .map(to_matching_acl)
+                .collect(),
+        }
+    });
+    DeleteAclsResponse {
+        throttle_time_ms: 0,
+        filter_results: results.collect(),
+    }
+}
+
+fn to_matching_acl<'r>(acl: Acl) -> DeleteAclsMatchingAcl<'r> {
+    DeleteAclsMatchingAcl {
+        error_code: ErrorCode::None,
+        error_message: None,
+        resource_type: acl.resource_type.code(),
+        resource_name: acl.name.into(),
+        pattern_type: acl.pattern_type.code(),
+        principal: acl.principal.into(),
+        host: acl.host.into(),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+    }
+}
