@@ -7,13 +7,13 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use libfuzzer_sys::fuzz_target;
-use ottla_config::sasl::TokenConfig;
+use ottla_config::security::sasl::TokenConfig;
 use ottla_security::token::KeySet;
 use ottla_storage::time::WallMillis;
-use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 
 const CLAIMS: &str = r#"{"sub":"a","iss":"us","aud":"ottla","exp":2000"#;
 

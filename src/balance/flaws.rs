@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_config::agreement::HAS_STORE;
-use ottla_config::broker_keys;
-use ottla_config::topic_keys::{self, TopicKey};
+use ottla_config::keys::broker_keys;
+use ottla_config::keys::topic_keys::{self, TopicKey};
 use ottla_config::{Overrides, REMOTE_STORAGE_URL, Tiering};
 use ottla_metadata::BrokerId;
 

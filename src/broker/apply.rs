@@ -13,7 +13,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use ottla_config::agreement::{self, Holders};
-use ottla_config::{Layers, LiveConfig, StaticConfig, TopicConfig, TopicOrigin, broker_keys};
+use ottla_config::keys::broker_keys;
+use ottla_config::{Layers, LiveConfig, StaticConfig, TopicConfig, TopicOrigin};
 use ottla_metadata::mirror::Phase;
 use ottla_metadata::publisher::{Published, Subscription};
 use ottla_metadata::{
@@ -25,7 +26,8 @@ use ottla_replica::{PartitionChange, ReplicaKey, Replicas};
 use ottla_storage::LeaderEpoch;
 use ottla_telemetry::steps;
 
-use super::{Broker, cordon, periodic_work};
+use super::Broker;
+use crate::upkeep::{cordon, periodic_work};
 
 /// The parts of a broker that are needed to apply metadata to its replicas.
 #[derive(Clone, Copy, Debug)]

@@ -18,8 +18,8 @@ use ottla_wire::api::ApiKey;
 
 use self::cluster::api_versions;
 use self::records::produce;
-use super::context::{Body, Context};
 use super::reply::Reply;
+use crate::request::context::{Body, Context};
 
 /// Answers a request in an unsupported version with an error. This is called only for `Produce` v0
 /// to v2, and for an `ApiVersions` request that is newer than this broker supports.

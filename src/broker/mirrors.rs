@@ -10,8 +10,8 @@ use ottla_metadata::{MetadataImage, TopicId};
 use ottla_wire::error_code::ErrorCode;
 use tokio::sync::oneshot;
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 
 /// The operation that a `ManageMirror` or `DescribeMirrors` request asks of the mirror task.
 pub enum Asked {

@@ -19,7 +19,7 @@ use ottla_metadata::{BrokerId, ImageVersion, schemas};
 use ottla_platform::sync::Mutex;
 use ottla_telemetry::problems::{Code, Listing, Problem, Problems, Reporter};
 
-use crate::members::{node_id, voters};
+use crate::control::members::{node_id, voters};
 use crate::{Broker, registry, share};
 
 const PROBLEM_CHECK_INTERVAL: Duration = Duration::from_secs(5);

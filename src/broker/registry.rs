@@ -30,8 +30,8 @@ use ottla_wire::api::ApiKey;
 
 use crate::Broker;
 use crate::apply::topic_config;
-use crate::authorize::{Operation, Resource};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource};
+use crate::request::context::Context;
 
 /// A function that returns whether a mirror with the given options copies the named topic.
 pub type Selects = fn(&MirrorOptions, &str) -> bool;

@@ -28,8 +28,8 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use self::cache::Cache;
 use crate::Broker;
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 
 /// The channel for the result of a [`Call`]. An error is a message for the operator.
 pub type Answer<T> = oneshot::Sender<Result<T, String>>;

@@ -46,10 +46,10 @@ use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 
 use crate::Broker;
-use crate::authorize::{Operation, Resource, authorize, find_allowed_topic};
-use crate::context::Context;
-use crate::partitions::{self, PartitionLookupError, TopicNameOrId};
-use crate::read_only;
+use crate::request::authorize::{Operation, Resource, authorize, find_allowed_topic};
+use crate::request::context::Context;
+use crate::request::partitions::{self, PartitionLookupError, TopicNameOrId};
+use crate::request::read_only;
 use partition::SharePartition;
 
 /// How long a request waits for the group's coordinator to save the request's changes. This must

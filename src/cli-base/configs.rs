@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, bail};
 use ottla_client::Client;
-use ottla_config::{ConfigSource, Overrides, TopicConfig, broker_keys, group_keys, topic_keys};
+use ottla_config::keys::{broker_keys, group_keys, topic_keys};
+use ottla_config::{ConfigSource, Overrides, TopicConfig};
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};

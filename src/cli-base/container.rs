@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use anyhow::{Context as _, Result, bail};
 use ottla_client::container::OwnNode;
-use ottla_config::container::is_inside;
+use ottla_config::source::container::is_inside;
 
 use crate::output::{Stdout, classify};
 

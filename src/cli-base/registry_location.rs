@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use ottla_client::ClientError;
 use ottla_config::security::Lookup;
-use ottla_config::tls::{Store, TlsConfig};
+use ottla_config::security::tls::{Store, TlsConfig};
 use ottla_encoding::registry::{Login, Outside, Refusal, Registry, UNEXPECTED, escaped, urls};
 use ottla_platform::collect::CollectTree as _;
 use ottla_security::files::read_secret;

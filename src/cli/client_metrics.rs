@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use ottla_client::Client;
-use ottla_config::key::list_items;
+use ottla_config::keys::key::list_items;
 use ottla_config::subscription;
 use ottla_wire::messages::list_config_resources::ListConfigResourcesRequest;
 use serde::Serialize;

@@ -22,7 +22,7 @@ use self::health::Options as HealthOptions;
 pub(super) use self::health::Unhealthy;
 use self::status::Options as StatusOptions;
 use self::upgrade::Options as UpgradeOptions;
-use crate::problems::Reported;
+use crate::queries::problems::Reported;
 
 #[derive(Debug, clap::Subcommand)]
 pub(super) enum Command {

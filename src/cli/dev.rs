@@ -65,7 +65,7 @@ pub(super) struct Options {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
-    if ottla_config::container::is_inside() && !options.publish {
+    if ottla_config::source::container::is_inside() && !options.publish {
         say("note: add --publish if clients connect through this container's published ports");
     }
     let home = Home::open(options.dir.clone())?;

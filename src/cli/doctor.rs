@@ -25,7 +25,7 @@ use self::advice::Setup;
 use self::report::{Check, Diagnosis, Notes};
 use self::visit::Visit;
 use crate::cluster::{self, Unhealthy};
-use crate::problems::Reported;
+use crate::queries::problems::Reported;
 use crate::remote::{calls, problems};
 use crate::topic::{MIN_INSYNC_REPLICAS, min_insync_replicas, settings};
 use crate::{group, reassign};

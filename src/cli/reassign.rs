@@ -82,7 +82,7 @@ pub(super) async fn progress(client: &mut Client) -> Result<String> {
 
 /// What holds the controller's moves back, and the cure.
 async fn obstacles(client: &mut Client) -> Option<String> {
-    let problems = crate::problems::of_controller(client, Code::MoveBlocked).await;
+    let problems = crate::queries::problems::of_controller(client, Code::MoveBlocked).await;
     let lines: Vec<_> = problems
         .iter()
         .map(|it| format!("{}: {}", it.message, it.cure))

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::Secret;
-use ottla_config::sasl::ClientCredentials;
+use ottla_config::security::sasl::ClientCredentials;
 use ottla_security::client::Login;
 use ottla_security::messages::Bearer;
 use ottla_security::oauth;

@@ -13,10 +13,9 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::{BrokerId, MetadataImage, Overrides, TopicImage};
 
 use crate::describe::{self, ConfigEntry, Synonym};
-use crate::key::list_items;
-use crate::{
-    ConfigSource, Layers, NodeConfig, broker_keys, remote_keys, security_keys, topic_keys,
-};
+use crate::keys::key::list_items;
+use crate::keys::{broker_keys, remote_keys, security_keys, topic_keys};
+use crate::{ConfigSource, Layers, NodeConfig};
 
 /// The setting that turns off sidelining, and the early removal of silent followers from ISRs.
 pub const SIDELINE_ENABLE: &str = broker_keys::BROKER_SIDELINE_ENABLE.name;
@@ -171,7 +170,7 @@ pub fn values<'a>(
     image: &'a MetadataImage,
     name: &'a str,
 ) -> impl Iterator<Item = (BrokerId, &'a str)> {
-    let key = broker_keys::find(name).filter(crate::key::ConfigKey::is_dynamic);
+    let key = broker_keys::find(name).filter(crate::keys::key::ConfigKey::is_dynamic);
     image
         .declared_settings()
         .filter_map(move |(node, declared)| {

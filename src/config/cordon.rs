@@ -2,10 +2,11 @@
 
 use std::path::{self, Path, PathBuf};
 
-use crate::key::list_items;
+use crate::keys::broker_keys;
+use crate::keys::key::list_items;
 use crate::listener::conflict;
 use crate::typed::Typed;
-use crate::{ConfigError, Layers, broker_keys};
+use crate::{ConfigError, Layers};
 
 /// The name of the setting.
 pub const CORDONED_LOG_DIRS: &str = broker_keys::CORDONED_LOG_DIRS.name;

@@ -3,12 +3,11 @@
 //!
 //! No entry contains the value of a secret.
 
-use crate::key::{ConfigKey, Effect, Kind};
+use crate::keys::key::{ConfigKey, Effect, Kind};
+use crate::keys::{broker_keys, group_keys, remote_keys, topic_keys};
 use crate::layers::Found;
-use crate::{
-    ConfigSource, Layers, Overrides, broker_keys, group_keys, remote_keys, subscription, tls,
-    topic, topic_keys,
-};
+use crate::security::tls;
+use crate::{ConfigSource, Layers, Overrides, subscription, topic};
 
 /// The rates that throttle replica moves. Kafka describes them only while they are set, and scripts
 /// rely on that to find leftover throttles.

@@ -3,8 +3,9 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use crate::Overrides;
+use crate::keys::group_keys;
 use crate::share::ShareGroupConfig;
-use crate::{Overrides, group_keys};
 
 /// The broker's `group.*` and `offsets.*` settings that the coordinator acts on.
 #[derive(Clone, Debug, PartialEq, Eq)]

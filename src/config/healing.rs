@@ -5,8 +5,9 @@ use std::time::Duration;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::feature::Feature;
 
+use crate::keys::broker_keys;
 use crate::typed::Typed;
-use crate::{Layers, StaticConfig, agreement, broker_keys};
+use crate::{Layers, StaticConfig, agreement};
 
 /// The name of the setting.
 pub const KEY: &str = broker_keys::BALANCE_REPAIR_AFTER_MS.name;

@@ -1,10 +1,11 @@
 //! The settings of the HTTP listener.
 
-use super::key::ConfigKey;
+use super::ConfigError;
 use super::listener::{conflict, host_port};
-use super::security_keys::{self, LISTENER_PREFIX};
 use super::typed::Typed;
-use super::{ConfigError, broker_keys, registry_keys};
+use crate::keys::key::ConfigKey;
+use crate::keys::security_keys::{self, LISTENER_PREFIX};
+use crate::keys::{broker_keys, registry_keys};
 
 /// The default address of the HTTP listener.
 pub const DEFAULT_HTTP: &str = "127.0.0.1:9644";

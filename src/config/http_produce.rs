@@ -1,7 +1,8 @@
 //! The setting that lets clients produce records over HTTP.
 
+use crate::Layers;
+use crate::keys::broker_keys;
 use crate::typed::Typed;
-use crate::{Layers, broker_keys};
 
 /// The name of the setting.
 pub const KEY: &str = broker_keys::HTTP_PRODUCE.name;

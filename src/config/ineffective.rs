@@ -3,7 +3,8 @@
 //!
 //! No entry repeats a value, because it may be a secret (A3).
 
-use crate::{Origin, StaticConfig, broker_keys, topic_keys};
+use crate::keys::{broker_keys, topic_keys};
+use crate::{Origin, StaticConfig};
 
 /// Pairs of equivalent settings, in addition to the synonyms of topic defaults. The first setting
 /// of a pair takes precedence.

@@ -9,9 +9,10 @@
 //! leader must agree is therefore not read from the static layer. Instead, the controller makes its
 //! own static value the cluster's default when the cluster is created.
 
-use crate::key::ConfigKey;
-use crate::topic_keys::TopicKey;
-use crate::{StaticConfig, broker_keys};
+use crate::StaticConfig;
+use crate::keys::broker_keys;
+use crate::keys::key::ConfigKey;
+use crate::keys::topic_keys::TopicKey;
 pub use ottla_metadata::Overrides;
 
 /// The name of the setting for the minimum size of the ISR.
@@ -199,7 +200,8 @@ fn found(values: &Overrides, name: &str, source: ConfigSource) -> Option<Found> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Sources, topic_keys};
+    use crate::Sources;
+    use crate::keys::topic_keys;
 
     fn fixed(pairs: &[(&str, &str)]) -> StaticConfig {
         let flags = pairs

@@ -13,51 +13,34 @@
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
-pub mod acl_groups;
 pub mod agreement;
-pub mod broker_keys;
-pub mod container;
 pub mod cordon;
-mod declare;
 pub mod describe;
-pub mod file;
 pub mod group;
-pub mod group_keys;
 pub mod healing;
 mod http;
 pub mod http_produce;
 mod ineffective;
-pub mod jaas;
-pub mod key;
+pub mod keys;
 pub mod layers;
 mod listener;
 mod live;
 mod membership;
 pub mod move_throttle;
 mod node;
-pub mod oidc;
 pub mod pattern;
-pub mod providers;
 pub mod registry;
-mod registry_keys;
 mod remote;
-mod remote_keys;
-pub mod sasl;
 pub mod security;
-mod security_keys;
 pub mod share;
-mod share_keys;
-mod source;
+pub mod source;
 pub mod subscription;
 mod suggest;
 mod tiering;
-pub mod tls;
 mod topic;
-pub mod topic_keys;
 pub mod transaction;
 mod typed;
 mod units;
-mod unused_keys;
 
 pub use group::GroupConfig;
 pub use http::{ConsoleMode, DEFAULT_HTTP, HttpConfig};

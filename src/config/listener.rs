@@ -5,8 +5,9 @@ use std::net::IpAddr;
 
 use ottla_metadata::BrokerId;
 
-use crate::key::{ConfigKey, list_items};
-use crate::{ConfigError, broker_keys};
+use crate::ConfigError;
+use crate::keys::broker_keys;
+use crate::keys::key::{ConfigKey, list_items};
 
 /// Whether a listener encrypts, and whether its clients log in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use ottla_storage::compact::CleanerConfig;
 
-use crate::key::ConfigKey;
+use crate::keys::key::ConfigKey;
+use crate::keys::{broker_keys, security_keys};
 use crate::listener::conflict;
 use crate::typed::Typed;
-use crate::{ConfigError, Layers, LiveRemoteConfig, broker_keys, security_keys};
+use crate::{ConfigError, Layers, LiveRemoteConfig};
 
 /// The key that says how long a deleted topic is kept.
 pub const DELETED_TOPIC_RETENTION: &str = broker_keys::DELETE_TOPIC_RETENTION_MS.name;
@@ -185,8 +186,9 @@ mod tests {
     use ottla_metadata::image::ASSIGNMENTS;
 
     use super::*;
-    use crate::key::{Effect, Update};
-    use crate::{NodeConfig, Sources, topic_keys};
+    use crate::keys::key::{Effect, Update};
+    use crate::keys::topic_keys;
+    use crate::{NodeConfig, Sources};
 
     /// The keys behind [`LiveConfig`].
     const KEYS: &[&str] = &[
@@ -279,7 +281,7 @@ mod tests {
                 // The HTTP listener reads it for each request.
                 || key.name == crate::http_produce::KEY
                 // A connection reads them again after each change of the metadata.
-                || crate::acl_groups::KEYS.contains(&key.name)
+                || crate::security::acl_groups::KEYS.contains(&key.name)
                 // The controller reads these for each decision.
                 || [ASSIGNMENTS, "balance.enable", crate::healing::KEY, crate::agreement::SIDELINE_ENABLE].contains(&key.name);
             assert!(

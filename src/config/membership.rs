@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use ottla_metadata::BrokerId;
 
+use crate::keys::broker_keys;
 use crate::listener::{conflict, host_port, parse_peers, parse_servers};
 use crate::typed::Typed;
-use crate::{ConfigError, Listener, Origin, Peer, broker_keys};
+use crate::{ConfigError, Listener, Origin, Peer};
 
 /// What a node does in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

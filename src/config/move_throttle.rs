@@ -1,7 +1,7 @@
 //! The names of the settings that throttle moves, and the marker with which a request says that a
 //! throttle belongs to a move.
 
-use crate::{broker_keys, topic_keys};
+use crate::keys::{broker_keys, topic_keys};
 
 /// A key in an `IncrementalAlterConfigs` request that is never stored. Its value is [`BEGIN`] or
 /// [`END`].

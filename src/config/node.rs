@@ -9,7 +9,8 @@ use crate::group::{
     Assignor, ConsumerGroupConfig, CoordinatorTopicConfig, GroupConfig, MigrationPolicy,
     WORK_AT_ONCE,
 };
-use crate::key::{ConfigKey, NOT_ZERO};
+use crate::keys::key::{ConfigKey, NOT_ZERO};
+use crate::keys::{broker_keys, remote_keys, security_keys, topic_keys};
 use crate::listener::{conflict, parse_listeners, protocol_of};
 use crate::membership::{ListenerFacts, MembershipConfig, Roles};
 use crate::registry::RegistryConfig;
@@ -19,8 +20,7 @@ use crate::transaction::TransactionConfig;
 use crate::typed::Typed;
 use crate::{
     ConfigError, Endpoint, HttpConfig, Layers, Listener, LiveConfig, Origin, Peer, RemoteConfig,
-    SecurityConfig, SecurityProtocol, Sources, StaticConfig, broker_keys, cordon, remote_keys,
-    security_keys, topic_keys,
+    SecurityConfig, SecurityProtocol, Sources, StaticConfig, cordon,
 };
 
 /// The name of the quorum's listener, unless `controller.listener.names` gives another.

@@ -2,9 +2,10 @@
 
 use ottla_metadata::Overrides;
 
+use crate::keys::{registry_keys, topic_keys};
 use crate::listener::conflict;
 use crate::typed::Typed;
-use crate::{ConfigError, HttpConfig, Layers, registry_keys, topic_keys};
+use crate::{ConfigError, HttpConfig, Layers};
 
 /// The setting that turns the registry on or off in the whole cluster.
 pub const ENABLE: &str = registry_keys::SCHEMA_REGISTRY_ENABLE.name;

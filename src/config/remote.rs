@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
-use crate::key::ConfigKey;
+use crate::keys::key::ConfigKey;
+use crate::keys::{remote_keys, security_keys};
 use crate::listener::conflict;
 use crate::live::rate;
 use crate::typed::Typed;
-use crate::{ConfigError, Secret, remote_keys, security_keys};
+use crate::{ConfigError, Secret};
 
 /// The key that names the object store.
 pub const REMOTE_STORAGE_URL: &str = remote_keys::REMOTE_STORAGE_URL.name;

@@ -1,25 +1,29 @@
 //! Resolves and cross-checks the settings for authentication and authorization. The files with
 //! certificates and secrets are not read here.
 
+pub mod acl_groups;
 mod astray;
 pub(crate) mod classes;
+pub mod jaas;
 mod lookup;
+pub mod oidc;
+pub mod sasl;
+pub mod tls;
 mod warnings;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::key::ConfigKey;
+use self::oidc::ProviderConfig;
+use self::sasl::accounts::{Accounts, Role};
+use self::sasl::{Mechanism, PasswordLogin, SaslConfig, check_password};
+use self::tls::{ClientAuth, QUORUM_CHOICES, TlsConfig};
 use super::listener::conflict;
-use super::oidc::ProviderConfig;
-use super::sasl::accounts::{Accounts, Role};
-use super::sasl::{Mechanism, PasswordLogin, SaslConfig, check_password};
-use super::tls::{ClientAuth, QUORUM_CHOICES, TlsConfig};
 use super::typed::Typed;
-use super::{
-    ConfigError, Layers, Listener, SecurityProtocol, StaticConfig, broker_keys, security_keys,
-};
+use super::{ConfigError, Layers, Listener, SecurityProtocol, StaticConfig};
+use crate::keys::key::ConfigKey;
+use crate::keys::{broker_keys, security_keys};
 
 pub use lookup::Lookup;
 
@@ -148,7 +152,7 @@ impl SecurityConfig {
             settings.flag(security_keys::CLUSTER_ALLOW_UNAUTHENTICATED_NODES);
         let needs_login = listeners.has_peers && secret_file.is_none();
         check_names_and_classes(values, &settings, listeners)?;
-        super::acl_groups::refuse_in(values)?;
+        acl_groups::refuse_in(values)?;
         let client = |listener: &Listener| {
             let role = if listener.name == listeners.inter_broker {
                 Role::Brokers

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use ottla_metadata::feature::Feature;
 
-use crate::group_keys::{self, GroupConfigError, GroupKey};
-use crate::key::ConfigKey;
+use crate::keys::group_keys::{self, GroupConfigError, GroupKey};
+use crate::keys::key::ConfigKey;
+use crate::keys::{share_keys, topic_keys};
 use crate::listener::conflict;
 use crate::typed::Typed;
-use crate::{ConfigError, Layers, Overrides, StaticConfig, share_keys, topic_keys};
+use crate::{ConfigError, Layers, Overrides, StaticConfig};
 
 /// The group setting that names the dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = group_keys::ERRORS_DEADLETTERQUEUE_TOPIC_NAME.key.name;

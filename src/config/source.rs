@@ -2,17 +2,21 @@
 //! takes precedence.
 
 pub(crate) mod bitnami;
+pub mod container;
+pub mod file;
 mod images;
 mod placeholders;
+pub mod providers;
 mod tolerated;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use crate::jaas::JvmOptions;
-use crate::key::{ConfigKey, Effect, Kind, ValueError};
-use crate::{Ineffective, broker_keys, container, file, listener, providers, suggest};
+use crate::keys::broker_keys;
+use crate::keys::key::{ConfigKey, Effect, Kind, ValueError};
+use crate::security::jaas::JvmOptions;
+use crate::{Ineffective, listener, suggest};
 use tolerated::{is_foreign_key, is_tolerated};
 
 /// Names after `OTTLA_` that are not configuration keys: they belong to the command line.

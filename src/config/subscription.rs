@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use crate::declare::key;
-use crate::key::{ConfigKey, Kind, ValueError, list_items};
+use crate::keys::declare::key;
+use crate::keys::key::{ConfigKey, Kind, ValueError, list_items};
 use crate::pattern::Pattern;
 use crate::{Overrides, suggest};
 

@@ -1,7 +1,7 @@
 //! Suggests the key that was probably meant by a misspelt name.
 
-use crate::security_keys::{self, LISTENER_PREFIX, access_keys};
-use crate::{broker_keys, topic_keys};
+use crate::keys::security_keys::{self, LISTENER_PREFIX, access_keys};
+use crate::keys::{broker_keys, topic_keys};
 
 /// Without this key or the next, a node grants more access than its operator intended, and no
 /// client notices.

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::key::ValueError;
+use crate::keys::key::ValueError;
+use crate::keys::topic_keys;
 use crate::topic::Typed;
-use crate::{Layers, Overrides, TopicConfigError, topic_keys};
+use crate::{Layers, Overrides, TopicConfigError};
 
 /// The value of `local.retention.*` that stands for the total retention.
 const AS_TOTAL: i64 = -2;

@@ -7,9 +7,10 @@ use ottla_metadata::PartitionImage;
 use ottla_metadata::feature::{Feature, LevelTooLow};
 use ottla_metadata::remote::BACKUP_EXCLUDE;
 
-use crate::key::{Effect, ValueError};
-use crate::topic_keys::TopicKey;
-use crate::{Layers, Overrides, Tiering, broker_keys, suggest, topic_keys};
+use crate::keys::key::{Effect, ValueError};
+use crate::keys::topic_keys::TopicKey;
+use crate::keys::{broker_keys, topic_keys};
+use crate::{Layers, Overrides, Tiering, suggest};
 
 /// The cleanup policy for old segments. If neither flag is set, all records are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -438,7 +439,7 @@ impl Typed<'_> {
 
     pub(super) fn cleanup(&self) -> Cleanup {
         let text = self.text(topic_keys::CLEANUP_POLICY);
-        let words = super::key::list_items(&text);
+        let words = crate::keys::key::list_items(&text);
         Cleanup {
             delete: words.contains(&"delete"),
             compact: words.contains(&"compact"),

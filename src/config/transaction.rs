@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::broker_keys;
 use super::group::CoordinatorTopicConfig;
 use super::typed::Typed;
+use crate::keys::broker_keys;
 
 /// `transaction.*` of the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::key::{ConfigKey, Valid, list_items};
+use crate::keys::key::{ConfigKey, Valid, list_items};
 use crate::{ConfigSource, Layers};
 
 /// The effective values of a node's settings.

@@ -2,7 +2,7 @@
 //! and no clock.
 //!
 //! The quorum's log never contains commands, only the metadata records that they produce. Each
-//! error carries the details for its message. `broker/admin_error.rs` maps the errors to Kafka
+//! error carries the details for its message. `broker/request/admin_error.rs` maps the errors to Kafka
 //! error codes.
 
 mod checkups;
@@ -21,8 +21,8 @@ mod security;
 use std::collections::BTreeMap;
 
 use ottla_config::TopicConfigError;
-use ottla_config::group_keys::GroupConfigError;
-use ottla_config::key::ValueError;
+use ottla_config::keys::group_keys::GroupConfigError;
+use ottla_config::keys::key::ValueError;
 use ottla_config::subscription::SubscriptionError;
 use ottla_metadata::acl::{Acl, AclFilter};
 use ottla_metadata::feature::LevelTooLow;

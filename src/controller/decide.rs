@@ -41,12 +41,11 @@ mod topics;
 use std::time::Duration;
 
 use ottla_config::group::ConsumerGroupConfig;
+use ottla_config::keys::broker_keys;
+use ottla_config::keys::topic_keys::{self, TopicKey};
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
 use ottla_config::share::ShareGroupConfig;
-use ottla_config::topic_keys::{self, TopicKey};
-use ottla_config::{
-    ConfigSource, Layers, MinInsyncReplicas, NodeConfig, StaticConfig, agreement, broker_keys,
-};
+use ottla_config::{ConfigSource, Layers, MinInsyncReplicas, NodeConfig, StaticConfig, agreement};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::CLUSTER_ID;
 use ottla_metadata::record::{Record, Resource};

@@ -12,9 +12,9 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 use ottla_telemetry::listing::listed;
 
-use super::freeze::{Endings, NotYet};
 use super::partition::{Offsets, TopicPartition};
 use super::standby::rules::hidden;
+use crate::failover::freeze::{Endings, NotYet};
 
 /// Everything that a copy lacks.
 #[derive(Default)]

@@ -16,16 +16,17 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 use ottla_telemetry::listing::listed;
 
-use super::access::{Access, Here};
-use super::acls::Names;
-use super::groups::{self, Groups};
 use super::local::{Local, edited, effects};
-use super::reversal::Plan;
-use super::settings::Described;
 use super::source::{explained, partitions_of};
 use super::standby::{Rights, keep, removals, rules};
 use super::sync::Syncer;
-use super::{group_settings, history, origin, schemas, topics};
+use super::{history, origin};
+use crate::failover::reversal::Plan;
+use crate::sync::access::{Access, Here};
+use crate::sync::acls::Names;
+use crate::sync::groups::{self, Groups};
+use crate::sync::settings::Described;
+use crate::sync::{group_settings, schemas, topics};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Direction {

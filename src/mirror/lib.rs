@@ -9,51 +9,23 @@
 //!
 //! The public items of this crate exist for ottla's own parts and tests.
 
-mod aborts;
-mod access;
-mod acls;
 mod complete;
-mod contradiction;
-mod copier;
 mod create;
-mod defaults;
-mod differences;
-mod donor;
-mod feed;
-mod fetch_size;
-mod fork;
-mod freeze;
-mod group_settings;
-mod groups;
+mod failover;
 mod history;
-mod lane;
-mod last_batch;
-mod late_writes;
 mod local;
 mod orders;
 mod origin;
-mod orphans;
 mod partition;
 mod position;
-mod probe;
 mod problems;
-mod progress;
-mod promote;
-mod reread;
-mod reversal;
-mod schemas;
+mod records;
 mod selection;
-mod settings;
-mod shared_source;
 mod site;
 mod source;
 mod standby;
-mod starts;
 mod status;
 mod sync;
-mod topics;
-mod users;
-mod verify;
 
 pub use selection::selects;
 
@@ -78,7 +50,10 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use copier::Copier;
+use self::failover::{late_writes, orphans};
+use self::records::copier::Copier;
+use self::records::{contradiction, donor};
+use self::sync::users;
 use local::Local;
 use status::Scope;
 use sync::Findings;

@@ -14,8 +14,7 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{Mirror, MirrorChange, MirrorHistory, MirroredTopic, Standing};
 use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_platform::collect::CollectTree as _;
-use ottla_quorum::Carriers;
-use ottla_quorum::relay;
+use ottla_quorum::{Carriers, relay};
 use ottla_security::client::Login;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_mirrors::DescribeMirrorsRequest;
@@ -24,8 +23,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::history;
-use super::shared_source::SharedSource;
 use super::status::{BrokerReport, Gathered, Scope};
+use crate::records::shared_source::SharedSource;
 
 const REQUEST_WITHIN: Duration = Duration::from_secs(30);
 /// The longest time that an unresponsive broker can delay a status.

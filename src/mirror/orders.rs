@@ -9,15 +9,16 @@ use ottla_metadata::mirror::{
     Mirror, MirrorChange, MirrorOptions, MirrorState, Phase, SourceSecret,
 };
 
-use super::contradiction::{Contradiction, NEW_SOURCE};
 use super::create::{self, CreateFlags, Direction};
-use super::freeze::NotYet;
 use super::local::{Local, edited, find, topics_of};
-use super::origin;
-use super::reversal::Plan;
 use super::selection::{Selection, obstacle_to_standby};
 use super::sync::Syncer;
-use super::{history, promote, site, standby, verify};
+use super::{history, origin, site, standby};
+use crate::failover::freeze::NotYet;
+use crate::failover::promote;
+use crate::failover::reversal::Plan;
+use crate::records::contradiction::{Contradiction, NEW_SOURCE};
+use crate::records::verify;
 
 /// The maximum size of an order. Most of an order is stored in the metadata.
 const ORDER_BYTES_MAX: usize = 4 << 20;
@@ -304,8 +305,9 @@ async fn alter(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use ottla_metadata::quota::{QuotaEntity, QuotaKey, QuotaValue};
+
+    use super::*;
 
     #[test]
     fn only_an_abandoned_mirror_takes_its_rights_along() {

@@ -16,17 +16,17 @@ use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_mirrors::DescribeMirrorsRequest;
 
-use super::contradiction::{self, Contradiction, NEW_SOURCE};
 use super::create::receipt;
 use super::history;
 use super::local::{Local, edited, effects, find, topics_of};
 use super::position::{self, Continuity};
-use super::reversal::Plan;
 use super::source::{Source, explained};
 use super::standby::{NO_INVENTORY, Rights, check_resumable, keep, rules};
 use super::status::Scope;
 use super::sync::Syncer;
-use super::topics::{self, is_same_topic};
+use crate::failover::reversal::Plan;
+use crate::records::contradiction::{self, Contradiction, NEW_SOURCE};
+use crate::sync::topics::{self, is_same_topic};
 
 /// `None` if the source is Kafka or an older ottla, or if the mirror's user may not describe the
 /// cluster.

@@ -18,11 +18,11 @@ use ottla_security::principal;
 use ottla_wire::messages::describe_mirrors::DescribeMirrorsRequest;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::access::group_settings_of;
 use super::history;
 use super::local::Local;
 use super::status::Scope;
-use super::users::{self, Export};
+use crate::sync::access::group_settings_of;
+use crate::sync::users::{self, Export};
 
 /// If the controller has not stored a new incarnation within this time, the position is sent
 /// without one.

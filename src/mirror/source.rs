@@ -30,11 +30,11 @@ use ottla_wire::messages::describe_mirrors::DescribeMirrorsRequest;
 use ottla_wire::messages::describe_user_scram_credentials::DescribeUserScramCredentialsRequest;
 use ottla_wire::messages::metadata::MetadataRequest;
 
-use super::access::{Access, Quota};
 use super::partition::{Offsets, TopicPartition};
-use super::settings::{Described, Setting, in_topic_unit};
 use super::status::Scope;
-use super::users::Export;
+use crate::sync::access::{Access, Quota};
+use crate::sync::settings::{Described, Setting, in_topic_unit};
+use crate::sync::users::Export;
 
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 /// The resource type of topics in `DescribeConfigs`, and how many of them one request names.

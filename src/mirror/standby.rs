@@ -20,13 +20,14 @@ use ottla_metadata::{MetadataImage, TopicId};
 use ottla_security::principal;
 use ottla_telemetry::clock;
 
-use super::access::Access;
 use super::create::receipt;
+use super::history;
 use super::local::{Local, effects, find};
 use super::selection::obstacle_to_standby;
 use super::sync::Syncer;
-use super::users::Export;
-use super::{groups, history};
+use crate::sync::access::Access;
+use crate::sync::groups;
+use crate::sync::users::Export;
 
 /// The source's state that a standby copies besides topics and groups.
 pub(super) struct Original {

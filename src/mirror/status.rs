@@ -17,11 +17,11 @@ use ottla_wire::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::complete::{Gaps, missing_start, uncopied};
-use super::groups::Bounds;
 use super::history;
 use super::local::{Local, find, topics_of};
 use super::partition::{ADDED_LATER, TopicPartition};
 use super::sync::Findings;
+use crate::sync::groups::Bounds;
 
 /// The field `scope` of `DescribeMirrors`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,6 +3,17 @@
 //!
 //! One broker does this at intervals, and a promotion does it once more.
 
+pub(crate) mod access;
+pub(crate) mod acls;
+pub(crate) mod defaults;
+pub(crate) mod differences;
+pub(crate) mod group_settings;
+pub(crate) mod groups;
+pub(crate) mod schemas;
+pub(crate) mod settings;
+pub(crate) mod topics;
+pub(crate) mod users;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -24,16 +35,17 @@ use ottla_storage::pace::Backoff;
 use ottla_telemetry::clock;
 use tokio::time::{Instant, sleep};
 
-use super::access::{Access, Here};
-use super::groups::{self, Groups, Memory};
+use self::access::{Access, Here};
+use self::groups::{Groups, Memory};
+use self::topics::{Comparison, is_same_topic};
+use super::history;
 use super::local::{Local, Refused, find, topics_of};
-use super::reversal::{self, Plan};
 use super::selection::{Selection, is_chosen};
 use super::source::{Source, explained};
 use super::standby::check_resumable;
 use super::status::{Gathered, Scope};
-use super::topics::{self, Comparison, is_same_topic};
-use super::{aborts, history, schemas};
+use crate::failover::aborts;
+use crate::failover::reversal::{self, Plan};
 
 /// The initial delay after a round that has a problem, or whose offsets are ahead of the first copy
 /// of the records. The delay doubles up to the sync interval.

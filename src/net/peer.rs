@@ -24,7 +24,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use ottla_config::sasl::Mechanism;
+use ottla_config::security::sasl::Mechanism;
 use ottla_platform::socket::limit_unacknowledged;
 use ottla_security::{ClientSecurity, tls};
 use ottla_wire::writer::{EncodeError, Piece, Segments};

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use ottla_config::sasl::Mechanism;
+use ottla_config::security::sasl::Mechanism;
 use ottla_security::authorizer::Caller;
 use ottla_security::groups::Membership;
 use ottla_security::users::{Exchange, Identity, Refusal, Step, Users, told};

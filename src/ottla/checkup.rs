@@ -33,7 +33,7 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 use crate::broker::Broker;
-use crate::broker::controller_service::Processes;
+use crate::broker::control::controller_service::Processes;
 use crate::config::agreement::{self, SIDELINE_ENABLE};
 use crate::metadata::feature::Feature;
 use crate::metadata::{BrokerId, ImageVersion, Incarnation, MetadataImage, Overrides};

@@ -28,8 +28,9 @@ use ottla_quorum::QuorumError;
 use ottla_runtime::task;
 use tokio::sync::watch;
 
-use crate::broker::lifecycle::{End, Lifecycle, Registration, State};
-use crate::broker::{Broker, alter_partition, assign_replicas};
+use crate::broker::Broker;
+use crate::broker::control::lifecycle::{End, Lifecycle, Registration, State};
+use crate::broker::control::{alter_partition, assign_replicas};
 use crate::clock;
 use crate::config::layers::MIN_INSYNC_REPLICAS;
 use crate::config::{Endpoint, Listener as ListenerConfig, NodeConfig};

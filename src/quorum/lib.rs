@@ -65,7 +65,7 @@ pub use left_behind::MembersWithNewAddress;
 use listener::ListenerState;
 pub use listener::{BrokerConnection, BrokerDoor, CallAnswer, ServeBrokers};
 pub use membership::{NodeRegistry, QuorumHandle};
-pub use ottla_broker::members::node_id;
+pub use ottla_broker::control::members::node_id;
 pub use roster::AddressRoster;
 pub use strangers::Strangers;
 use transport::describe_dns_resolution;

@@ -25,9 +25,9 @@ use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use ottla_broker::core::Core;
-use ottla_broker::dispatch::Dispatcher;
 use ottla_broker::reply::{CloseReason, Reply, Served, Service};
+use ottla_broker::request::dispatch::Dispatcher;
+use ottla_broker::threads::core::Core;
 use ottla_metadata::BrokerId;
 use ottla_net::CoreStart;
 use ottla_platform::sync::Mutex;

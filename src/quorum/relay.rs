@@ -7,8 +7,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_broker::controller_channel::{Carry as _, CarryClass, CarryError};
-use ottla_broker::{Broker, relay};
+use ottla_broker::Broker;
+use ottla_broker::control::controller_channel::{Carry as _, CarryClass, CarryError};
+use ottla_broker::request::relay;
 use ottla_client::{RelayError, Relayed};
 use ottla_metadata::BrokerId;
 use ottla_metadata::acl::Operation;

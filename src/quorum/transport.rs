@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_broker::controller_channel::{Carried, Carry, CarryClass, CarryError};
+use ottla_broker::control::controller_channel::{Carried, Carry, CarryClass, CarryError};
 use ottla_config as config;
 use ottla_metadata::BrokerId;
 use ottla_net::peer::{PeerError, PeerLimits};
@@ -425,13 +425,13 @@ impl Carry for Carriers {
 #[cfg(test)]
 mod tests {
     use ottla_raft::{DirectoryId, Member};
+    use ottla_wire::private::{PrivateRequest, encode_answer};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
     use uuid::Uuid;
 
     use super::super::hello::PeersDigest;
     use super::*;
-    use ottla_wire::private::{PrivateRequest, encode_answer};
 
     const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 

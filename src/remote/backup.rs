@@ -1,7 +1,8 @@
 //! The object that describes one backup: the cluster's metadata, and where the records of each
 //! partition are (decision 0040).
 
-use ottla_config::{Secret, broker_keys, key};
+use ottla_config::Secret;
+use ottla_config::keys::{broker_keys, key};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::Condition;
 use ottla_metadata::mirror::{NO_MIRROR, SourceSecret};

@@ -21,7 +21,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_config::{healing, topic_keys};
+use ottla_config::healing;
+use ottla_config::keys::topic_keys;
 use ottla_metadata::image::MoveThrottle;
 use ottla_metadata::{BrokerId, ConfigResource, MetadataImage, PartitionImage};
 use ottla_platform::sync::Mutex;

@@ -12,13 +12,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_config::security::AuthorizerConfig;
-use ottla_config::{SecurityConfig, acl_groups};
+use ottla_config::SecurityConfig;
+use ottla_config::security::{AuthorizerConfig, acl_groups};
 use ottla_metadata::acl::Operation;
 use ottla_metadata::feature::Feature;
 use ottla_metadata::{ImageVersion, MetadataImage, Publisher};
 use ottla_platform::sync::Mutex;
-
 use ottla_telemetry::clock;
 use serde::{Deserialize, Serialize};
 

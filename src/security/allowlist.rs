@@ -5,8 +5,9 @@
 
 use std::path::{Component, Path};
 
-use ottla_config::key::list_items;
-use ottla_config::{Secret, StaticConfig, broker_keys};
+use ottla_config::keys::broker_keys;
+use ottla_config::keys::key::list_items;
+use ottla_config::{Secret, StaticConfig};
 
 use super::files::read_secret;
 

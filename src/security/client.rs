@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ottla_config::Secret;
-use ottla_config::sasl::{Mechanism, PasswordLogin};
+use ottla_config::security::sasl::{Mechanism, PasswordLogin};
 
 use super::messages::{Bearer, Plain};
 use super::node_secret::{self, NodeSecret};

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::sasl::TokenConfig;
+use ottla_config::security::sasl::TokenConfig;
 use ottla_telemetry::clock;
 use ottla_telemetry::problems::{Code, Problem, Reporter};
 use tokio::sync::{Notify, watch};

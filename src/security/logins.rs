@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_config::sasl::Mechanism;
+use ottla_config::security::sasl::Mechanism;
 use rustls::pki_types::CertificateDer;
 
 use super::jwks::Issuer;

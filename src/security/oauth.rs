@@ -8,7 +8,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use ottla_config::Secret;
-use ottla_config::sasl::ClientCredentials;
+use ottla_config::security::sasl::ClientCredentials;
 use reqwest::StatusCode;
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::redirect::Policy;

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::sasl::Mechanism;
-use ottla_config::tls::ClientAuth;
+use ottla_config::security::sasl::Mechanism;
+use ottla_config::security::tls::ClientAuth;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 

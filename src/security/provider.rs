@@ -15,8 +15,8 @@ mod seal;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_config::oidc::ProviderConfig;
-use ottla_config::sasl::TokenConfig;
+use ottla_config::security::oidc::ProviderConfig;
+use ottla_config::security::sasl::TokenConfig;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use super::SetupError;

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::tls::{Store, TlsConfig, store_key};
-use ottla_config::{NodeConfig, Overrides, StaticConfig, broker_keys};
+use ottla_config::keys::broker_keys;
+use ottla_config::security::tls::{Store, TlsConfig, store_key};
+use ottla_config::{NodeConfig, Overrides, StaticConfig};
 use ottla_metadata::{BrokerId, Publisher};
 use ottla_telemetry::problems::{Code, Problem, Reporter};
 
@@ -123,7 +124,7 @@ impl Renewal {
                     "must name a TLS listener of this node, in lower case",
                 ));
             }
-            if ottla_config::providers::has_placeholder(value) {
+            if ottla_config::source::providers::has_placeholder(value) {
                 return Err(SetupError::content(
                     name,
                     "has a placeholder, and config providers work only in the settings that a node starts with",

@@ -4,9 +4,9 @@
 use std::path::Path;
 use std::sync::{Arc, Once};
 
-use ottla_config::sasl::Mechanism;
+use ottla_config::security::sasl::Mechanism;
+use ottla_config::security::tls::{ClientAuth, QUORUM_CHOICES, Store, TlsConfig};
 use ottla_config::security::{HTTP_LISTENER, ListenerSecurity};
-use ottla_config::tls::{ClientAuth, QUORUM_CHOICES, Store, TlsConfig};
 use ottla_config::{NodeConfig, Overrides, SecurityConfig};
 use ottla_metadata::Publisher;
 use ottla_telemetry::clock;

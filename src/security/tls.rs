@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use ottla_config::Secret;
-use ottla_config::tls::{ClientAuth, Store, TlsConfig};
+use ottla_config::security::tls::{ClientAuth, Store, TlsConfig};
 use ottla_platform::sync::Mutex;
 use ottla_telemetry::clock;
 use rustls::crypto::CryptoProvider;

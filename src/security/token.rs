@@ -13,7 +13,7 @@ use base64::Engine as _;
 use base64::alphabet::URL_SAFE;
 use base64::engine::general_purpose::NO_PAD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose};
-use ottla_config::sasl::TokenConfig;
+use ottla_config::security::sasl::TokenConfig;
 use ottla_storage::time::WallMillis;
 
 use serde::Deserialize;

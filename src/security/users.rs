@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::sasl::{Mechanism, SaslConfig};
+use ottla_config::security::sasl::{Mechanism, SaslConfig};
 use ottla_metadata::Publisher;
 use ottla_metadata::credential::ScramHash;
 use subtle::ConstantTimeEq as _;

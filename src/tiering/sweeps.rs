@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::remote::{BackupInfo, DeletedOffsets, StoredBackup, SweepReport};
-use ottla_config::{agreement, broker_keys};
+use ottla_config::agreement;
+use ottla_config::keys::broker_keys;
 use ottla_metadata::remote::{RemoteChange, RemoteStore};
 use ottla_platform::collect::CollectTree as _;
 use ottla_remote::catalog::{self, Expiry, Retention};

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_config::key::Effect;
-use ottla_config::{broker_keys, topic_keys};
+use ottla_config::keys::key::Effect;
+use ottla_config::keys::{broker_keys, topic_keys};
 
 use super::{assert_none, is_test_file, production_part, sources};
 
@@ -16,8 +16,8 @@ const NOT_READERS: &[&str] = &[
     "src/config/security/classes.rs",
     // These read a client's properties, some of which have the names of a broker's.
     "src/cli-base/credentials.rs",
-    "src/config/file/librdkafka.rs",
-    "src/config/sasl/token_login.rs",
+    "src/config/source/file/librdkafka.rs",
+    "src/config/security/sasl/token_login.rs",
 ];
 
 fn is_table(path: &str) -> bool {
@@ -67,8 +67,8 @@ fn rows() -> Vec<Row> {
             continue;
         }
         let module = match path.as_str() {
-            "src/config/topic_keys.rs" => "topic_keys",
-            "src/config/group_keys.rs" => "group_keys",
+            "src/config/keys/topic_keys.rs" => "topic_keys",
+            "src/config/keys/group_keys.rs" => "group_keys",
             _ => "broker_keys",
         };
         let words: Vec<&str> = text.split_whitespace().collect();

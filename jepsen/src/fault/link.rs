@@ -13,9 +13,9 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use ottla::config::sasl::{Mechanism, PasswordLogin};
 use ottla::config::security::Lookup;
-use ottla::config::tls::TlsConfig;
+use ottla::config::security::sasl::{Mechanism, PasswordLogin};
+use ottla::config::security::tls::TlsConfig;
 use ottla::metadata::credential::ScramHash;
 use ottla::security::client::Login;
 use ottla::security::nonce;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use ottla::clock;
-use ottla::config::broker_keys::BROKER_SESSION_TIMEOUT_MS;
+use ottla::config::keys::broker_keys::BROKER_SESSION_TIMEOUT_MS;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;

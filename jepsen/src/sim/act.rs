@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use ottla::broker::control::lifecycle;
 use ottla::broker::fetch_session::PartitionAsk;
 use ottla::broker::handler::records::fetch::read::{Reader, read_led};
-use ottla::broker::lifecycle;
 use ottla::controller::command::{AlterKeptTopics, Assignment};
 use ottla::metadata::remote::{RemoteChange, TIERING};
 use ottla::replica::ReplicaKey;

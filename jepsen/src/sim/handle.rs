@@ -1,6 +1,6 @@
 //! Dispatches the events, and serves the requests of a node's components after each step.
 
-use ottla::broker::lifecycle;
+use ottla::broker::control::lifecycle;
 use ottla::controller::machine::Applied;
 
 use super::call::{Asked, Caller, Outcome};

@@ -1,7 +1,7 @@
 //! Sends the leaders' ISR proposals to the controller, and returns its answers to them.
 
-use ottla::broker::alter_partition;
-use ottla::broker::controller_service::{altering, partition_data};
+use ottla::broker::control::alter_partition;
+use ottla::broker::control::controller_service::{altering, partition_data};
 use ottla::replica::isr_change::{IsrAnswer, IsrProposal};
 
 use super::call::{AlterPartition, Asked, Caller, Command, Outcome};

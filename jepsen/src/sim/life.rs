@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ottla::broker::lifecycle::{self, Effect, Standing, State};
+use ottla::broker::control::lifecycle::{self, Effect, Standing, State};
 use ottla::controller::command::RegisterError;
 use ottla::replica::Chore;
 use ottla::replica::view::View;

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 
 use ottla::broker::apply::{self, Here};
-use ottla::broker::assign_replicas::Reports;
-use ottla::broker::lifecycle::Life;
+use ottla::broker::control::assign_replicas::Reports;
+use ottla::broker::control::lifecycle::Life;
 use ottla::config::NodeConfig;
 use ottla::controller::MetadataMachine;
 use ottla::metadata::image::FeatureRange;

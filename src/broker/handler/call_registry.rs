@@ -7,10 +7,10 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::groups::RegistryCall;
 use ottla_wire::messages::call_registry::CallRegistryResponse;
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::{Body, Context};
 use crate::registry::{self, Origin, RestRequest};
 use crate::reply::Reply;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::{Body, Context};
 
 pub(crate) fn start(cx: Context, body: Body) -> Reply {
     Reply::held(async move {

@@ -29,9 +29,9 @@ use ottla_security::shortened;
 use ottla_wire::error_code::ErrorCode;
 
 use crate::ToErrorCode;
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
-use crate::read_only;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::request::read_only;
 
 /// Sends a request to the group's coordinator and waits for the answer. The caller must have
 /// authorized the client.

@@ -21,9 +21,9 @@ use ottla_security::access::is_enforced;
 use ottla_security::groups;
 use ottla_wire::error_code::ErrorCode;
 
-use crate::admin::ControllerCallError;
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::{Context, REQUEST_TIMEOUT_MS};
+use crate::control::admin::ControllerCallError;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::{Context, REQUEST_TIMEOUT_MS};
 
 /// An error code and its message, for a response.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -21,10 +21,11 @@ use ottla_metadata::TopicId;
 use ottla_wire::error_code::ErrorCode;
 
 use super::group;
-use crate::authorize::Operation;
-use crate::context::Context;
+use crate::ToErrorCode as _;
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
+use crate::request::partitions;
 use crate::share::{self, Refusal, TopicIdPartition};
-use crate::{ToErrorCode as _, partitions};
 
 pub(super) async fn ask_coordinator<Q: Question>(
     cx: &Context,

@@ -30,13 +30,15 @@ use ottla_wire::error_code::ErrorCode;
 use tokio::task::LocalSet;
 
 use super::*;
-use crate::admin::Admin;
-use crate::context::ConnectionContext;
-use crate::controller_channel::{Carried, Carry, CarryClass, CarryError, ControllerChannel};
-use crate::controller_service::ControllerService;
-use crate::core::Core;
+use crate::control::admin::Admin;
+use crate::control::controller_channel::{
+    Carried, Carry, CarryClass, CarryError, ControllerChannel,
+};
+use crate::control::controller_service::ControllerService;
 use crate::handler::cluster::api_versions;
 use crate::handler::transaction::init_producer_id;
+use crate::request::context::ConnectionContext;
+use crate::threads::core::Core;
 use crate::{Broker, apply};
 
 const CLUSTER_ID: &str = "a-cluster-of-one";

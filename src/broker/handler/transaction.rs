@@ -16,9 +16,9 @@ use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 
 use crate::ToErrorCode as _;
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
-use crate::read_only;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::request::read_only;
 
 /// Authorizes `operation` on the transactional id.
 pub(super) fn check_access(cx: &Context, operation: Operation, id: &str) -> Result<(), ErrorCode> {

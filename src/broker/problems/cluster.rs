@@ -12,7 +12,7 @@ use ottla_telemetry::listing::listed;
 use ottla_telemetry::problems::{Code, Problem};
 
 use crate::Broker;
-use crate::members::{CONTROLLER_LIVENESS_TIMEOUT, awaited_voters, node_id};
+use crate::control::members::{CONTROLLER_LIVENESS_TIMEOUT, awaited_voters, node_id};
 
 /// The cluster-wide problems that the metadata show, such as fenced brokers. Only the controller
 /// reports them.

@@ -14,7 +14,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::cluster::problem_for_matching_partitions;
 use crate::Broker;
-use crate::repair::Troubled;
+use crate::upkeep::repair::Troubled;
 
 /// The maximum number of replicas that are reported individually for a broken invariant. Further
 /// replicas are only reported as offline. The limit is needed because restoring the metadata from a

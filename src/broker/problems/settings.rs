@@ -1,10 +1,9 @@
 //! Reports settings that have no effect or are unsafe. The messages never include a value that may
 //! be a secret (invariant A3).
 
+use ottla_config::keys::{broker_keys, topic_keys};
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
-use ottla_config::{
-    LiveConfig, NodeConfig, Overrides, Tiering, TopicConfig, broker_keys, topic_keys,
-};
+use ottla_config::{LiveConfig, NodeConfig, Overrides, Tiering, TopicConfig};
 use ottla_metadata::MetadataImage;
 use ottla_platform::shell::command_for;
 use ottla_security::access::{is_enforced, obstacle_to_administrator};

@@ -14,7 +14,7 @@ use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
 use super::{Origin, RestRequest, route};
-use crate::context::Context;
+use crate::request::context::Context;
 
 /// How long a cached schema id is trusted. Its next use after that checks it against the registry
 /// again. The id stays valid unless the registry refuses it, so producers that use cached ids keep

@@ -12,7 +12,7 @@ use ottla_registry::{Code, Refusal, Work};
 use ottla_telemetry::clock;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
-use crate::thread_pool::ThreadPool;
+use crate::threads::thread_pool::ThreadPool;
 
 /// The threads for small schemas parse or compare at most this many bytes of schema text in one
 /// step, which takes tens of milliseconds. Larger steps go to the threads for large schemas.

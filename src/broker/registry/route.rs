@@ -19,10 +19,10 @@ use ottla_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 
 use super::{Origin, RestRequest, check_enabled};
 use crate::Broker;
-use crate::authorize::{Operation, Resource};
-use crate::context::Context;
 use crate::handler::topics::create_topics::{request_auto_creation, topic_with_defaults};
 use crate::peers::ConnectionKind;
+use crate::request::authorize::{Operation, Resource};
+use crate::request::context::Context;
 
 /// How long a schema registry call is retried. An attempt that is still running at the end of this
 /// time is not interrupted.

@@ -8,7 +8,7 @@ use ottla_storage::{LogView, Offset, ReadError, TimestampHit};
 use ottla_wire::error_code::ErrorCode;
 
 use super::Call;
-use crate::thread_pool::FIRST_ATTEMPT_BUDGET;
+use crate::threads::thread_pool::FIRST_ATTEMPT_BUDGET;
 use crate::{Broker, ToErrorCode as _};
 
 type LookupResult = Result<Option<TimestampHit>, ErrorCode>;

@@ -13,7 +13,7 @@ use ottla_wire::error_code::ErrorCode;
 use super::partition::SharePartition;
 use super::session::Session;
 use super::{Refusal, TopicIdPartition, find_readable_leader};
-use crate::context::Context;
+use crate::request::context::Context;
 
 /// A request's acknowledgements, by partition. If the request lists a partition twice, the two
 /// entries are merged.

@@ -33,10 +33,11 @@ use tokio::sync::Notify;
 
 use super::partition::SharePartition;
 use super::{log, warnings};
-use crate::context::{ConnectionContext, Context};
-use crate::dispatch::Dispatcher;
+use crate::Broker;
 use crate::handler::topics::create_topics::{request_auto_creation, topic_with_defaults};
-use crate::{Broker, partitions};
+use crate::request::context::{ConnectionContext, Context};
+use crate::request::dispatch::Dispatcher;
+use crate::request::partitions;
 use compose::{Copying, DeadLetterBatch, DeadLetterBatchBuilder};
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);

@@ -15,16 +15,15 @@ use ottla_metadata::BrokerEpoch;
 use ottla_replica::view::View;
 use ottla_security::shortened;
 use ottla_storage::{LeaderEpoch, Offset};
-use ottla_telemetry::clock;
 use ottla_telemetry::problems::{Code, Problem, Reporter};
-use ottla_telemetry::steps;
+use ottla_telemetry::{clock, steps};
 use ottla_wire::error_code::ErrorCode;
 use tokio::sync::Notify;
 
 use super::partition::SharePartition;
 use super::{Refusal, dead_letters, log, store, warnings};
-use crate::context::Context;
-use crate::partitions;
+use crate::request::context::Context;
+use crate::request::partitions;
 
 /// Each consecutive failure adds this much to the retry pause, for up to [`RETRY_PAUSE_STEPS_MAX`]
 /// failures.

@@ -24,9 +24,9 @@ use super::partition::{Availability, SharePartition};
 use super::permission::{DeliveryPermissionState, LockedRecordsKind};
 use super::session::Session;
 use super::{Refusal, TopicIdPartition, downloads, find_readable_leader, log, permission_requests};
-use crate::context::Context;
-use crate::partitions::PartitionLookupError;
 use crate::reply::FileSlice;
+use crate::request::context::Context;
+use crate::request::partitions::PartitionLookupError;
 
 /// While a group's progress is being loaded, a fetch may wait this long for records, even if its
 /// own maximum wait is shorter.

@@ -16,8 +16,8 @@ use ottla_wire::messages::inspect_share_partitions::{
 
 use super::partition::SharePartition;
 use super::{TopicIdPartition, downloads, log, problems};
-use crate::context::Context;
-use crate::partitions::{self, TopicNameOrId};
+use crate::request::context::Context;
+use crate::request::partitions::{self, TopicNameOrId};
 
 /// The timeout for a leader's answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);

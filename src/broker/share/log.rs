@@ -16,9 +16,9 @@ use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadError, ReadLimi
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
-use crate::cold_reads::{self, DiskReadSnapshot};
-use crate::context::Context;
 use crate::reply::FileSlice;
+use crate::request::context::Context;
+use crate::threads::cold_reads::{self, DiskReadSnapshot};
 use crate::{Broker, ToErrorCode as _};
 
 /// The most batches in one read. This limit and `BYTES_PER_READ_MAX` bound how long a read occupies

@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 
 use super::inbox::ReadyPartitionInbox;
 use super::{Refusal, TopicIdPartition, driver, log};
-use crate::context::Context;
+use crate::request::context::Context;
 
 #[derive(Debug)]
 pub(super) struct SharePartition {

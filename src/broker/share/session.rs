@@ -23,7 +23,7 @@ use super::permission::{
     DeliveryPermissionRequest, DeliveryPermissionState, LockedRecordsKind, PermissionAnswer,
 };
 use super::{Refusal, TopicIdPartition};
-use crate::context::Context;
+use crate::request::context::Context;
 
 /// The session epochs with which a request opens and closes a session.
 pub(crate) const OPENING_EPOCH: i32 = 0;

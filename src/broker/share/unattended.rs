@@ -20,7 +20,7 @@ use ottla_wire::api::ApiKey;
 
 use super::{inspect, problems, rules_of_group};
 use crate::Broker;
-use crate::context::Context;
+use crate::request::context::Context;
 
 const PENDING_WORK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -22,8 +22,8 @@ use ottla_wire::messages::defer_txn_marker::DeferTxnMarkerRequest;
 
 use super::sender::{MarkerFailures, send_marker_to_leaders};
 use crate::Broker;
-use crate::kept_topics::alter_deleted_topic;
-use crate::partitions::await_metadata_applied;
+use crate::request::partitions::await_metadata_applied;
+use crate::upkeep::kept_topics::alter_deleted_topic;
 
 /// How long the controller may take to record a transaction's outcome for a deleted topic. After a
 /// timeout, the transaction coordinator retries.

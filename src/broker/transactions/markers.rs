@@ -19,10 +19,9 @@ use ottla_storage::time::MonoMillis;
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
-use crate::Broker;
-use crate::ToErrorCode as _;
-use crate::partitions::{TopicNameOrId, await_local_leader};
-use crate::wait::{PendingResults, outcome_or_timeout};
+use crate::request::partitions::{TopicNameOrId, await_local_leader};
+use crate::request::wait::{PendingResults, outcome_or_timeout};
+use crate::{Broker, ToErrorCode as _};
 
 /// How long the replication of a marker may take. After a timeout, the transaction's coordinator
 /// sends the marker again.

@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 
 use super::{deferred, write_markers};
 use crate::Broker;
-use crate::partitions::{TopicNameOrId, find_partition, find_topic};
+use crate::request::partitions::{TopicNameOrId, find_partition, find_topic};
 
 /// The first and the longest pause before markers are sent again.
 const RESEND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));

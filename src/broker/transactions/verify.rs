@@ -26,10 +26,9 @@ use ottla_wire::messages::add_partitions_to_txn::{
 };
 
 use super::{are_enabled, ask_local_coordinator};
-use crate::Broker;
-use crate::ToErrorCode as _;
-use crate::context::Context;
-use crate::partitions::await_leader_view;
+use crate::request::context::Context;
+use crate::request::partitions::await_leader_view;
+use crate::{Broker, ToErrorCode as _};
 
 /// How many times to ask a coordinator that is still writing the previous transaction's markers.
 /// Each attempt waits at the coordinator for up to 100 ms. Retrying here is faster than returning

@@ -10,7 +10,7 @@ use anyhow::Result;
 use ottla_client::Security;
 use ottla_client::renewal::{Shortage, Supply, Supplying, fetch_token, token_login};
 use ottla_config::Secret;
-use ottla_config::sasl::{ClientCredentials, TokenLogin, TokenOrigin};
+use ottla_config::security::sasl::{ClientCredentials, TokenLogin, TokenOrigin};
 use ottla_security::files::read_secret;
 use ottla_security::tls::ClientTls;
 

@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use ottla_client::HostPort;
-use ottla_config::{Secret, file};
+use ottla_config::Secret;
+use ottla_config::source::file;
 use ottla_platform::shell::shell_word;
 
 use super::text::{self, FLAGS, Settings};

@@ -8,7 +8,7 @@ use ottla_cli_base::configs::{self, Kind};
 use ottla_cli_base::consequences::survey;
 use ottla_cli_base::{access, extent, say};
 use ottla_client::{At, Client, Metadata, partition_of_key};
-use ottla_config::topic_keys::CLEANUP_POLICY;
+use ottla_config::keys::topic_keys::CLEANUP_POLICY;
 use ottla_metadata::acl::Operation;
 use ottla_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};

@@ -46,7 +46,7 @@ impl Flags {
                 source.metadata().map_or(0, |it| it.len()) / 2 <= SCHEMA_BYTES_MAX as u64,
                 too_large()
             );
-            ottla_config::file::read_text(source)?
+            ottla_config::source::file::read_text(source)?
         };
         let text = text
             .trim_matches(['\u{feff}', '\x1a'])

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use ottla_client::{Client, ClientError};
-use ottla_config::acl_groups::{CLAIM, ISSUERS, names_subgroups};
+use ottla_config::security::acl_groups::{CLAIM, ISSUERS, names_subgroups};
 use ottla_metadata::acl::{Acl, Permission, WILDCARD};
 use ottla_security::access::AccessStatus;
 use ottla_security::authorizer::lower_case_address;

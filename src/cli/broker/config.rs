@@ -8,8 +8,8 @@ use std::io::{self, Write};
 
 use anyhow::{Result, bail};
 use ottla_client::{Client, Topics};
-use ottla_config::broker_keys;
-use ottla_config::key::Effect;
+use ottla_config::keys::broker_keys;
+use ottla_config::keys::key::Effect;
 use serde::Serialize;
 
 use ottla_cli_base::Reporting;

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::assignments;
 use super::liveness::Liveness;
-use crate::log_dirs;
+use crate::queries::log_dirs;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -11,7 +11,7 @@ use ottla_telemetry::listing::listed;
 use ottla_telemetry::problems::{Code, Problem};
 use serde::Serialize;
 
-use crate::replica_logs::{self, ReplicaLog, State};
+use crate::queries::replica_logs::{self, ReplicaLog, State};
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Damage {

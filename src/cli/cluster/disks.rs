@@ -8,7 +8,7 @@ use ottla_telemetry::problems::{Code, Problem};
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
-use crate::log_dirs::{self, LogDir};
+use crate::queries::log_dirs::{self, LogDir};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(super) struct BadDirectory {

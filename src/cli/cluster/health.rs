@@ -21,7 +21,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::view::{Verdict, View};
-use crate::problems;
+use crate::queries::problems;
 
 /// The interval between checks with `--wait`.
 const PAUSE: Duration = Duration::from_millis(200);

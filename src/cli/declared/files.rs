@@ -32,7 +32,7 @@ pub(super) fn load(paths: &[PathBuf]) -> Result<Declared> {
             } else {
                 path.as_path()
             };
-            let text = ottla_config::file::read_text(source)?;
+            let text = ottla_config::source::file::read_text(source)?;
             files.push(File { path, text });
         }
     }

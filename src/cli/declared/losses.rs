@@ -56,7 +56,7 @@ pub(super) async fn of_plan(
         .iter()
         .filter(|it| it.id == Id::Settings)
         .flat_map(|it| &it.edits);
-    if edits.any(|it| ottla_config::acl_groups::KEYS.contains(&it.key.as_str())) {
+    if edits.any(|it| ottla_config::security::acl_groups::KEYS.contains(&it.key.as_str())) {
         all.extend(loss::of_other_groups(
             found.state.acls.iter().chain(&found.foreign_acls),
         ));

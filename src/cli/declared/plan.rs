@@ -13,8 +13,8 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ottla_config::keys::topic_keys;
 use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
-use ottla_config::topic_keys;
 use ottla_metadata::credential::ScramHash;
 use ottla_metadata::mirror::DELETE_PROTECTION;
 use ottla_platform::collect::CollectTree as _;

@@ -1,9 +1,9 @@
 //! The values of settings: their canonical form, their human-readable form, and which settings
 //! protect records. Pure.
 
-use ottla_config::key::{self, ConfigKey, ValueError};
+use ottla_config::keys::key::{self, ConfigKey, ValueError};
+use ottla_config::keys::{broker_keys, group_keys, topic_keys};
 use ottla_config::share::TAKES_DEAD_LETTERS;
-use ottla_config::{broker_keys, group_keys, topic_keys};
 use ottla_metadata::remote::{BACKUP_EXCLUDE, TIERING};
 
 use super::state::{Id, Settings};

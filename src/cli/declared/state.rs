@@ -65,7 +65,7 @@ impl State {
     /// Whether the two have different settings for groups in ACLs.
     pub(super) fn gives_other_groups_than(&self, other: &Self) -> bool {
         let differs = |key: &&str| self.settings.get(*key) != other.settings.get(*key);
-        ottla_config::acl_groups::KEYS.iter().any(differs)
+        ottla_config::security::acl_groups::KEYS.iter().any(differs)
     }
 }
 

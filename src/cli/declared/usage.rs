@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::plan::{Action, Plan};
 use super::state::Id;
 use crate::group::list::readers_by_topic;
-use crate::log_dirs;
+use crate::queries::log_dirs;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Usage {

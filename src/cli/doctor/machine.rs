@@ -7,7 +7,7 @@ use ottla_telemetry::facts::{
 use ottla_telemetry::problems::{Code, Problem};
 
 use super::report::{Check, Notes};
-use crate::log_dirs::LogDir;
+use crate::queries::log_dirs::LogDir;
 
 /// Clocks that NTP synchronizes differ only by milliseconds.
 const SKEW_MS_MAX: i64 = 2000;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ottla_cli_base::login::{Console, ConsoleUrl, Trust};
 use ottla_client::{Cluster, Security};
-use ottla_config::key::list_items;
+use ottla_config::keys::key::list_items;
 use tokio::task::JoinSet;
 
 use super::report::{Check, Notes};

@@ -19,7 +19,7 @@ use super::machine::{self, Reading};
 use super::report::{Check, Notes};
 use super::sign_in::Entry;
 use super::{reason, replication};
-use crate::log_dirs;
+use crate::queries::log_dirs;
 
 /// A name that takes longer to resolve counts as unknown.
 const RESOLVE_WITHIN: Duration = Duration::from_secs(5);
@@ -156,7 +156,7 @@ pub(super) async fn note_failure(
         ClientError::Tls { reason, .. } => notes.find(
             Check::Certificates,
             format!("the TLS handshake with {subject} fails: {reason}"),
-            crate::problems::tls_cure(reason),
+            crate::queries::problems::tls_cure(reason),
         ),
         ClientError::Login {
             reason, way_out, ..

@@ -20,7 +20,7 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::list_groups::ListGroupsRequest;
 use tokio::time::{Instant, sleep};
 
-use crate::coordinators;
+use crate::queries::coordinators;
 
 /// The coordinator's broker may hear of the new partitions a moment later than this command.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);

@@ -15,8 +15,8 @@ use serde::Serialize;
 
 use super::ahead::{self, Position, Survey};
 use super::lag;
-use crate::coordinators;
-use crate::coordinators::Listing;
+use crate::queries::coordinators;
+use crate::queries::coordinators::Listing;
 
 /// The states that groups can be in, as brokers spell them.
 const STATES: &[&str] = &[

@@ -16,7 +16,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_wire::messages::repair_logs::{RepairLogsRequest, RepairLogsRequestTopic};
 use serde::Serialize;
 
-use crate::replica_logs::{self, Offsets, ReplicaLog, State, unanswered};
+use crate::queries::replica_logs::{self, Offsets, ReplicaLog, State, unanswered};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

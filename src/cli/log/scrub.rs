@@ -17,7 +17,7 @@ use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::replica_logs::{self, ReplicaLog, unanswered};
+use crate::queries::replica_logs::{self, ReplicaLog, unanswered};
 
 /// The interval between checks of whether a scrub has finished.
 const PAUSE: Duration = Duration::from_millis(250);

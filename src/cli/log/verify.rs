@@ -12,7 +12,7 @@ use ottla_storage::fs::{Fs, StdFs};
 use serde::Serialize;
 
 use super::scrub;
-use crate::replica_logs::Offsets;
+use crate::queries::replica_logs::Offsets;
 
 /// Where a data directory holds the quorum's files.
 const QUORUM_DIRECTORY: &str = "raft";

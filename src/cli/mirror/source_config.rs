@@ -8,9 +8,9 @@ use std::sync::Arc;
 use anyhow::{Context as _, Error, Result, anyhow, bail};
 use ottla_client::mirror::login::{self, References};
 use ottla_client::{HostPort, Security};
-use ottla_config::sasl::{Mechanism, PasswordLogin, TokenLogin};
 use ottla_config::security::Lookup;
-use ottla_config::tls::TlsConfig;
+use ottla_config::security::sasl::{Mechanism, PasswordLogin, TokenLogin};
+use ottla_config::security::tls::TlsConfig;
 use ottla_metadata::mirror::SourceSecret;
 use ottla_security::allowlist::Allowlist;
 

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use ottla_config::NodeConfig;
+use ottla_config::keys::broker_keys;
 use ottla_config::security::HTTP_LISTENER;
-use ottla_config::{NodeConfig, broker_keys};
 
 /// The name prefixes of the settings for tiered storage and backups.
 const OBJECT_STORE_PREFIXES: [&str; 5] = [

@@ -17,8 +17,8 @@ use serde::Serialize;
 
 use super::elect::Options;
 use crate::broker::assignments;
-use crate::problems::Reported;
-use crate::replica_logs;
+use crate::queries::problems::Reported;
+use crate::queries::replica_logs;
 
 /// The maximum number of partitions in one request.
 const PARTITIONS_MAX: usize = 1000;

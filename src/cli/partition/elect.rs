@@ -21,9 +21,9 @@ use serde::Serialize;
 
 use super::bulk::{self, Kind};
 use super::losses;
-use crate::leaderless::{self, Leaderless};
-use crate::problems::Reported;
-use crate::replica_logs::{self, ReplicaLog, State};
+use crate::queries::leaderless::{self, Leaderless};
+use crate::queries::problems::Reported;
+use crate::queries::replica_logs::{self, ReplicaLog, State};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -6,7 +6,7 @@ use ottla_metadata::epochs::Era;
 use ottla_metadata::ranking::{self, Candidate};
 use ottla_storage::{LeaderEpoch, Offset};
 
-use crate::replica_logs::{Offsets, ReplicaLog, State};
+use crate::queries::replica_logs::{Offsets, ReplicaLog, State};
 
 /// Applies the controller's ranking to the replicas that have answered.
 pub(super) fn most_complete(replicas: &[ReplicaLog], members: &[i32], epoch: i32) -> Option<i32> {

@@ -7,7 +7,7 @@ use ottla_cli_base::configs::{self, Kind};
 use ottla_cli_base::value::span;
 use ottla_cli_base::{say, share};
 use ottla_client::{Client, Topics};
-use ottla_config::topic_keys::{CLEANUP_POLICY, RETENTION_MS};
+use ottla_config::keys::topic_keys::{CLEANUP_POLICY, RETENTION_MS};
 
 use super::{DELIVERY_LIMIT, RETRY_DELAY, RETRY_DELAY_MAX};
 

@@ -9,7 +9,7 @@ use ottla_cli_base::dry_run::DryRun;
 use ottla_cli_base::output::OutputFormat;
 use ottla_cli_base::{Connect, say, value};
 use ottla_client::Client;
-use ottla_config::broker_keys::BALANCE_ENABLE;
+use ottla_config::keys::broker_keys::BALANCE_ENABLE;
 
 use super::layout::Layout;
 use super::plan_file::Target;

@@ -14,7 +14,7 @@ use super::directories;
 use super::flaws::Inspector;
 use super::layout::{Layout, Located};
 use super::plan_file::Target;
-use crate::log_dirs::LogDir;
+use crate::queries::log_dirs::LogDir;
 
 /// Why a partition should not move as planned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::apply::Refusals;
 use super::moves::by_topic;
 use super::plan_file::Target;
-use crate::log_dirs::LogDir;
+use crate::queries::log_dirs::LogDir;
 
 /// A replica that is moving to another directory of its broker.
 #[derive(Debug, Serialize)]

@@ -18,8 +18,8 @@ use super::flaws;
 use super::moves::{self, Ongoing};
 use super::plan_file::Target;
 use crate::broker::assignments;
-use crate::log_dirs::{self, LogDir, Sizes};
-use crate::problems;
+use crate::queries::log_dirs::{self, LogDir, Sizes};
+use crate::queries::problems;
 
 pub(crate) fn broker_ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter()

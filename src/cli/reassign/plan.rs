@@ -370,7 +370,7 @@ impl Report for Plan {
 mod tests {
     use super::super::layout::Broker;
     use super::*;
-    use crate::log_dirs::LogDir;
+    use crate::queries::log_dirs::LogDir;
 
     #[test]
     fn a_lower_factor_drops_a_silent_broker_that_is_still_in_the_isr() {

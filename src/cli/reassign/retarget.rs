@@ -11,7 +11,7 @@ use super::layout::{Layout, Located, broker_ids};
 use super::moves::without;
 use super::plan::targets_of;
 use super::plan_file::Target;
-use crate::log_dirs::LogDir;
+use crate::queries::log_dirs::LogDir;
 
 /// Whether the disk that has or would get the broker's replica of the partition is full.
 pub(super) fn is_full(dirs: &[LogDir], name: &Name, broker: i32) -> bool {

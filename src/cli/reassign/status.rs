@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use super::directories::{self, DirectoryMove};
 use super::{auto, moves, retarget, throttle};
 use crate::broker::assignments;
-use crate::{log_dirs, problems};
+use crate::queries::{log_dirs, problems};
 
 /// The interval between status checks.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);

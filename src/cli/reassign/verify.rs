@@ -17,7 +17,7 @@ use super::moves;
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::release::release_plan;
-use crate::log_dirs;
+use crate::queries::log_dirs;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

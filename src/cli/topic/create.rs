@@ -4,7 +4,7 @@ use anyhow::Result;
 use ottla_cli_base::value::KeyValue;
 use ottla_cli_base::{Reporting, configs, say};
 use ottla_client::{Client, Topics, message, told};
-use ottla_config::topic_keys;
+use ottla_config::keys::topic_keys;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,

@@ -19,9 +19,9 @@ use serde::Serialize;
 
 use super::eligible::{Eligible, EligibleLeaders, eligible_leaders};
 use super::settings::{Setting, is_tiered, min_insync_replicas, settings};
-use crate::log_dirs::{self, Sizes};
+use crate::queries::log_dirs::{self, Sizes};
+use crate::queries::replica_logs::{self, Tiers};
 use crate::reassign::note_additions;
-use crate::replica_logs::{self, Tiers};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {

@@ -6,7 +6,7 @@ mod side_effects;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::{At, Broker, Client, Metadata, Topics};
-use ottla_config::topic_keys;
+use ottla_config::keys::topic_keys;
 use ottla_telemetry::clock;
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
@@ -21,7 +21,7 @@ use ottla_cli_base::extent::Name;
 use ottla_cli_base::{access, extent};
 
 use self::limits::{KEYS, Layers, Limit, Span};
-use crate::log_dirs;
+use crate::queries::log_dirs;
 
 /// Keeps a response small.
 const TOPICS_PER_REQUEST: usize = 1000;

@@ -14,8 +14,8 @@ use ottla_wire::messages::list_transactions::ListTransactionsRequest;
 use serde::Serialize;
 
 use super::hanging;
-use crate::coordinators;
 use crate::producer::Producers;
+use crate::queries::coordinators;
 
 /// The states that transactional ids can be in, as brokers spell them.
 const STATES: &[&str] = &[

@@ -12,7 +12,7 @@ use ottla_cli_base::output::print;
 use ottla_cli_base::{Reporting, say};
 use ottla_client::Client;
 use ottla_config::Secret;
-use ottla_config::sasl::Mechanism;
+use ottla_config::security::sasl::Mechanism;
 use ottla_metadata::credential::ScramHash;
 use ottla_security::files::{has_stray_space, read_secret};
 use ottla_security::scram::{ITERATIONS, SaltedPassword};

@@ -9,9 +9,10 @@ mod supply;
 
 use std::collections::BTreeMap;
 
-use ottla_config::sasl::{Mechanism, PasswordLogin, TokenLogin, TokenOrigin};
-use ottla_config::tls::{ClientAuth, Store, TlsConfig};
-use ottla_config::{Secret, file};
+use ottla_config::Secret;
+use ottla_config::security::sasl::{Mechanism, PasswordLogin, TokenLogin, TokenOrigin};
+use ottla_config::security::tls::{ClientAuth, Store, TlsConfig};
+use ottla_config::source::file;
 use ottla_metadata::mirror::SourceSecret;
 use ottla_security::SetupError;
 use ottla_security::allowlist::Allowlist;

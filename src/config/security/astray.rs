@@ -1,9 +1,10 @@
 //! Finds per-listener security settings whose names are slightly misspelt. Kafka ignores them, and
 //! the listener is then less secure than the operator believes.
 
-use crate::security_keys::{self, LISTENER_PREFIX, access_keys};
+use crate::keys::broker_keys;
+use crate::keys::security_keys::{self, LISTENER_PREFIX, access_keys};
 use crate::suggest::distance;
-use crate::{ConfigError, StaticConfig, broker_keys};
+use crate::{ConfigError, StaticConfig};
 
 /// The largest edit distance at which a name counts as a typo of another.
 const TYPO_MAX: usize = 2;

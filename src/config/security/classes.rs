@@ -4,8 +4,9 @@
 //! could admit a client that the class would refuse.
 
 use super::Lookup;
-use crate::key::{ConfigKey, list_items};
-use crate::{ConfigError, security_keys, unused_keys};
+use crate::ConfigError;
+use crate::keys::key::{ConfigKey, list_items};
+use crate::keys::{security_keys, unused_keys};
 
 /// A setting that names a class, with the values that ottla implements and the advice for any other
 /// value.

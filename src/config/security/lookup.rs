@@ -1,9 +1,9 @@
 //! Finds a setting under the most specific of its names: with a listener's and a mechanism's
 //! prefix, with the listener's, or bare.
 
-use crate::key::{ConfigKey, list_items};
+use crate::keys::key::{ConfigKey, list_items};
+use crate::keys::security_keys::{self, LISTENER_PREFIX};
 use crate::listener::conflict;
-use crate::security_keys::{self, LISTENER_PREFIX};
 use crate::{ConfigError, Secret};
 
 /// The settings as one listener, or a client, sees them.

@@ -292,5 +292,5 @@ fn a_protocol_or_a_store_that_was_asked_for_is_not_passed_over() {
     ))
     .unwrap();
     let trust = own.security.listeners[0].tls.clone().unwrap().trust;
-    assert_eq!(trust, Some(crate::tls::Store::File("own".into())));
+    assert_eq!(trust, Some(tls::Store::File("own".into())));
 }

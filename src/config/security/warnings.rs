@@ -1,12 +1,14 @@
 //! The warnings that a node logs at startup about settings that protect less than they seem to.
 
-use crate::key::Effect;
+use crate::keys::broker_keys;
+use crate::keys::key::Effect;
+use crate::keys::security_keys::{self, LISTENER_PREFIX};
 use crate::listener::is_loopback;
-use crate::sasl::Mechanism;
+use crate::security::sasl::Mechanism;
+use crate::security::tls::{ClientAuth, QUORUM_CHOICES};
 use crate::security::{HTTP_LISTENER, ListenerSecurity};
-use crate::security_keys::{self, LISTENER_PREFIX};
-use crate::tls::{ClientAuth, QUORUM_CHOICES};
-use crate::{Bracketed, Listener, NodeConfig, broker_keys, providers};
+use crate::source::providers;
+use crate::{Bracketed, Listener, NodeConfig};
 
 impl NodeConfig {
     /// The client listeners that other machines can reach.

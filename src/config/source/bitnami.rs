@@ -6,13 +6,15 @@
 use std::path::{Path, PathBuf};
 
 use super::{KAFKA_OF_BITNAMI, Origin, Sources, StaticConfig};
-use crate::jaas::Options;
-use crate::providers::Providers;
-use crate::sasl::accounts::Role;
-use crate::sasl::check_password;
-use crate::security_keys::{self, LISTENER_PREFIX};
+use crate::keys::broker_keys;
+use crate::keys::security_keys::{self, LISTENER_PREFIX};
+use crate::security::jaas::Options;
+use crate::security::sasl::accounts::Role;
+use crate::security::sasl::check_password;
+use crate::source::file;
+use crate::source::providers::Providers;
 use crate::suggest::distance;
-use crate::{ConfigError, Secret, broker_keys, file};
+use crate::{ConfigError, Secret};
 
 const MOUNTED_DIRECTORY: &str = "/bitnami/kafka/config";
 const OWN_DIRECTORY: &str = "/opt/bitnami/kafka/config";

@@ -4,8 +4,10 @@
 use std::path::Path;
 
 use super::{Origin, Sources, StaticConfig};
-use crate::jaas::JvmOptions;
-use crate::{ConfigError, file, security_keys};
+use crate::ConfigError;
+use crate::keys::security_keys;
+use crate::security::jaas::JvmOptions;
+use crate::source::file;
 
 /// The directory that contains the files that these variables name.
 const SECRETS: &str = "/etc/kafka/secrets";

@@ -1,9 +1,10 @@
 //! Replaces the placeholders in a node's settings, once all sources have been read.
 
 use super::StaticConfig;
-use crate::key::Effect;
-use crate::providers::{self, Providers};
-use crate::{ConfigError, broker_keys, suggest};
+use crate::keys::broker_keys;
+use crate::keys::key::Effect;
+use crate::source::providers::{self, Providers};
+use crate::{ConfigError, suggest};
 
 impl StaticConfig {
     /// Refuses a misspelt restriction of a provider, because the provider could then read anything.

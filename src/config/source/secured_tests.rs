@@ -4,7 +4,7 @@
 use tempfile::TempDir;
 
 use crate::describe::broker_entries;
-use crate::tls::{ClientAuth, Store};
+use crate::security::tls::{ClientAuth, Store};
 use crate::{Layers, NodeConfig, Sources};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";

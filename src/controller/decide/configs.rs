@@ -11,16 +11,16 @@
 
 use std::sync::Arc;
 
-use ottla_config::acl_groups;
 use ottla_config::cordon::CORDONED_LOG_DIRS;
-use ottla_config::key::{Effect, Kind, list_items};
+use ottla_config::keys::key::{Effect, Kind, list_items};
+use ottla_config::keys::topic_keys::{self, TopicKey};
+use ottla_config::keys::{broker_keys, group_keys};
 use ottla_config::move_throttle::{BEGIN, END, MARKER};
+use ottla_config::security::{acl_groups, tls};
 use ottla_config::subscription::SubscriptionError;
-use ottla_config::topic_keys::{self, TopicKey};
 use ottla_config::{
     DELETED_TOPIC_RETENTION, Layers, LiveConfig, REMOTE_STORAGE_URL, Tiering, TopicConfig,
-    TopicConfigError, agreement, broker_keys, group_keys, healing, http_produce, registry, share,
-    subscription, tls,
+    TopicConfigError, agreement, healing, http_produce, registry, share, subscription,
 };
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{

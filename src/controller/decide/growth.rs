@@ -4,7 +4,8 @@
 //! A topic gains replicas only if its replication factor was not set explicitly, and only until an
 //! operator changes that factor.
 
-use ottla_config::{agreement, broker_keys};
+use ottla_config::agreement;
+use ottla_config::keys::broker_keys;
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{Assignments, BrokerImage, Condition, TopicImage, Vacancy};
 use ottla_metadata::record::Record;

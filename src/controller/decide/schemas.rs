@@ -1,9 +1,10 @@
 //! The controller's checks for the schema registry: the feature level that schema settings need,
 //! and the configs of the registry's own topic.
 
+use ottla_config::TopicConfigError;
+use ottla_config::keys::topic_keys;
 use ottla_config::registry::{Strategy, is_topic_setting};
 use ottla_config::share::TAKES_DEAD_LETTERS;
-use ottla_config::{TopicConfigError, topic_keys};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::schemas::is_managed;
 use ottla_metadata::{MetadataImage, Overrides};

@@ -12,7 +12,8 @@ pub(crate) mod healing;
 pub(crate) mod situation;
 
 use ottla_balance::{Draft, Extent, Room, draft, plan};
-use ottla_config::{Layers, StaticConfig, agreement, broker_keys};
+use ottla_config::keys::broker_keys;
+use ottla_config::{Layers, StaticConfig, agreement};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::Vacancy;
 use ottla_metadata::record::Record;

@@ -4,7 +4,8 @@
 //! topics whose names collide. A new topic and all its partitions are written atomically, in one
 //! entry of the quorum's log.
 
-use ottla_config::{Overrides, topic_keys};
+use ottla_config::Overrides;
+use ottla_config::keys::topic_keys;
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
 use ottla_metadata::image::{Assignments, ConfigResource, TopicImage, Vacancy};
 use ottla_metadata::record::{PartitionState, Record};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use ottla_client::Relay;
 use ottla_config::Secret;
-use ottla_config::tls::TlsConfig;
+use ottla_config::security::tls::TlsConfig;
 use ottla_security::http::{self, HttpError};
 use ottla_security::tls::ClientTls;
 use reqwest::header::CONTENT_TYPE;

@@ -1,7 +1,7 @@
 //! Tests when a copy counts as complete, without running nodes.
 
 use super::*;
-use crate::promote::verdicts::tests::promotion;
+use crate::failover::promote::verdicts::tests::promotion;
 
 fn caught_up() -> PartitionStatus {
     PartitionStatus {

@@ -4,20 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::mirror::Inventory;
-use ottla_config::acl_groups;
+use ottla_config::security::acl_groups;
 use ottla_metadata::acl::{Acl, Permission};
-use ottla_metadata::feature::Feature;
-use ottla_metadata::feature::LevelTooLow;
+use ottla_metadata::feature::{Feature, LevelTooLow};
 use ottla_metadata::mirror::{MirrorState, Phase};
-use ottla_metadata::record::Record;
-use ottla_metadata::record::Resource;
+use ottla_metadata::record::{Record, Resource};
 use ottla_metadata::{MetadataImage, TopicId, is_internal};
 use ottla_platform::collect::CollectTree as _;
 use ottla_wire::Uuid;
 
-use crate::access::Quota;
-use crate::access::{GroupSettings, group_settings_of};
 use crate::local::topics_of;
+use crate::sync::access::{GroupSettings, Quota, group_settings_of};
 
 /// Why this cluster cannot become the standby of a source through the mirror `name`.
 pub(crate) fn obstacle(

@@ -16,7 +16,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::diagnosis::{AilmentHistory, BROKEN_FOR, Break, Lasting, Picture, Symptoms, suspects};
 use super::{Checkups, Reporter, live_nodes, voters};
-use crate::config::{agreement, broker_keys};
+use crate::config::agreement;
+use crate::config::keys::broker_keys;
 use crate::controller::Command;
 use crate::controller::command::Checkup;
 use crate::metadata::image::Ailment;

@@ -3,8 +3,8 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::config::key::{ConfigKey, Effect, Kind, Valid};
-use crate::config::{broker_keys, group_keys, topic_keys};
+use crate::config::keys::key::{ConfigKey, Effect, Kind, Valid};
+use crate::config::keys::{broker_keys, group_keys, topic_keys};
 
 /// The text of `settings.json`, which describes the settings of topics, brokers and groups by name.
 pub(super) fn catalogue() -> String {

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::coverage::Coverage;
 use super::queues::{Counting, Counts};
-use crate::broker::controller_channel::{Carry as _, CarryClass};
+use crate::broker::control::controller_channel::{Carry as _, CarryClass};
 use crate::broker::{Broker, backlog};
 use crate::coordinator::group::census::{self, Candidate, SurveyGroups, TakeCensus};
 use crate::coordinator::group::request::{Surveyed, TopicPartition};

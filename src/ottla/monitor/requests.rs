@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::catalog::Metric;
 use super::page::Page;
 use crate::broker::Broker;
-use crate::broker::metrics::{RequestKind, RequestStats};
+use crate::broker::request::metrics::{RequestKind, RequestStats};
 use crate::clock;
 use crate::net::ConnectionCounts;
 use crate::wire::api::ApiKey;

@@ -8,10 +8,9 @@ use ottla_mirror::Mirrors;
 use ottla_runtime::jobs::{Needs, Runner};
 use ottla_storage::fs::Fs;
 
-use crate::broker::{
-    Broker, compaction_floor, directory_throttle, kept_topics, repair, scrub, transactions,
-    unclean_recovery,
-};
+use crate::broker::control::unclean_recovery;
+use crate::broker::upkeep::{compaction_floor, directory_throttle, kept_topics, repair, scrub};
+use crate::broker::{Broker, transactions};
 use crate::net::peers::PeerPool;
 
 /// The nice value of the scrubber, the thread that verifies logs in the background. 19 is the

@@ -14,12 +14,13 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use ottla_quorum::{BrokerConnection, CallAnswer, ServeBrokers};
 
-use crate::broker::apis::is_for_controller;
-use crate::broker::context::ConnectionContext;
-use crate::broker::controller_service::{ControllerService, encode};
-use crate::broker::core::Core;
-use crate::broker::dispatch::Dispatcher;
-use crate::broker::{Broker, backlog, relay};
+use crate::broker::control::controller_service::{ControllerService, encode};
+use crate::broker::request::apis::is_for_controller;
+use crate::broker::request::context::ConnectionContext;
+use crate::broker::request::dispatch::Dispatcher;
+use crate::broker::request::relay;
+use crate::broker::threads::core::Core;
+use crate::broker::{Broker, backlog};
 use crate::checkup::Checkups;
 use crate::metadata::{BrokerEpoch, BrokerId};
 use crate::wire::envelope::{Answer, EnvelopeError, ForwardCall};
@@ -194,8 +195,8 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::broker::admin::Admin;
-    use crate::broker::controller_channel::ControllerChannel;
+    use crate::broker::control::admin::Admin;
+    use crate::broker::control::controller_channel::ControllerChannel;
     use crate::config::{NodeConfig, Sources};
     use crate::controller::{QuorumView, Settings, testing};
     use crate::metadata::Publisher;

@@ -11,7 +11,8 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixListener;
 use tokio::sync::Notify;
 
-use crate::config::{Endpoint, NodeConfig, container};
+use crate::config::source::container;
+use crate::config::{Endpoint, NodeConfig};
 use crate::monitor::Monitor;
 
 /// The pause after a failed `accept`, which usually means that the process has no free descriptor.

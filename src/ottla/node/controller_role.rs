@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::{Ending, StopChannel};
 use crate::broker::Broker;
-use crate::broker::controller_channel::{Carry as _, CarryClass};
+use crate::broker::control::controller_channel::{Carry as _, CarryClass};
 use crate::metadata::Publisher;
 use crate::net::peers::{Called, Encode, Peers};
 use crate::security::principal;

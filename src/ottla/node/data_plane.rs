@@ -22,13 +22,12 @@ use ottla_storage::compact::CleanerCounters;
 use ottla_storage::fs::Fs;
 use tokio::sync::watch;
 
-use super::StartError;
 use super::background::BackgroundJobs;
 use super::cleaner::Cleaner;
-use super::connection_rules;
-use crate::broker::context::ConnectionContext;
-use crate::broker::core::Core;
-use crate::broker::dispatch::Dispatcher;
+use super::{StartError, connection_rules};
+use crate::broker::request::context::ConnectionContext;
+use crate::broker::request::dispatch::Dispatcher;
+use crate::broker::threads::core::Core;
 use crate::broker::{Broker, apply};
 use crate::config::{LiveConfig, NetworkConfig, NodeConfig};
 use crate::net::{

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::{StartError, StopChannel, hostname, names};
-use crate::config::oidc::ProviderConfig;
+use crate::config::security::oidc::ProviderConfig;
 use crate::config::{Bracketed, HttpConfig, NodeConfig, registry};
 use crate::console::Console;
 use crate::http::HttpServer;

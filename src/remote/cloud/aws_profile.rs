@@ -74,7 +74,7 @@ fn read(path_variable: &str, name: &str) -> Option<String> {
         Some(path) => PathBuf::from(path),
         None => PathBuf::from(variable("HOME")?).join(".aws").join(name),
     };
-    let text = ottla_config::file::read_text(&path);
+    let text = ottla_config::source::file::read_text(&path);
     if let Err(error) = &text
         && path.exists()
     {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::{ClientConfigKey as Key, ClientOptions};
 use ottla_config::RemoteConfig;
-use ottla_config::tls::Store;
+use ottla_config::security::tls::Store;
 use ottla_security::{http, tls};
 use reqwest::{NoProxy, Proxy};
 

@@ -1,6 +1,6 @@
 //! Which groups the cluster's settings let a user have. Pure.
 
-use ottla_config::acl_groups::{CLAIM, ISSUERS, value};
+use ottla_config::security::acl_groups::{CLAIM, ISSUERS, value};
 use ottla_metadata::MetadataImage;
 use ottla_metadata::feature::Feature;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::acl_groups::{CLAIM, ISSUERS, KEYS, value};
+use ottla_config::security::acl_groups::{CLAIM, ISSUERS, KEYS, value};
 use ottla_metadata::MetadataImage;
 use ottla_platform::sync::Mutex;
 use ottla_storage::time::MonoMillis;

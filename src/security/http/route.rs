@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_config::Secret;
-use ottla_config::broker_keys::SASL_OAUTHBEARER_PROXY_URL;
+use ottla_config::keys::broker_keys::SASL_OAUTHBEARER_PROXY_URL;
 use ottla_config::security::Lookup;
-use ottla_config::tls::TlsConfig;
+use ottla_config::security::tls::TlsConfig;
 use reqwest::header::ACCEPT;
 use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Client, Proxy, Response, Url};

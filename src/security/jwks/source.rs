@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::sasl::{SaslConfig, TokenConfig};
+use ottla_config::security::sasl::{SaslConfig, TokenConfig};
 use reqwest::{StatusCode, Url};
 use serde::Deserialize as _;
 use serde_json::Value;

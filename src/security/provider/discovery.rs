@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ottla_config::oidc::{ProviderConfig, safe_url};
+use ottla_config::security::oidc::{ProviderConfig, safe_url};
 use reqwest::Url;
 use serde_json::Value;
 use tokio::sync::watch;

@@ -7,7 +7,7 @@
 //! - Nobody can choose another user's name: an address must be verified, and every other name has
 //!   a prefix that no application may use.
 
-use ottla_config::oidc::{Allow, ProviderConfig};
+use ottla_config::security::oidc::{Allow, ProviderConfig};
 use serde_json::Value;
 
 use crate::shortened;

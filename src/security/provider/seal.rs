@@ -5,7 +5,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKe
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use ottla_config::oidc::ProviderConfig;
+use ottla_config::security::oidc::ProviderConfig;
 use serde::{Deserialize, Serialize};
 
 use crate::node_secret::NodeSecret;

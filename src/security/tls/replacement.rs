@@ -1,6 +1,6 @@
 //! Checks new stores before `kafka-configs` may put them in place of a listener's, as Kafka does.
 
-use ottla_config::tls::{ClientAuth, TlsConfig};
+use ottla_config::security::tls::{ClientAuth, TlsConfig};
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use x509_parser::certificate::X509Certificate;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_config::acl_groups;
-use ottla_config::sasl::TokenConfig;
+use ottla_config::security::acl_groups;
+use ottla_config::security::sasl::TokenConfig;
 use ottla_metadata::MetadataImage;
 use ottla_metadata::feature::Feature;
 use ottla_storage::time::WallMillis;

@@ -1,7 +1,8 @@
 //! Runs `ottla backup restore` up to the point where the leaders start to copy the records.
 
 use ottla_client::remote::Receipt;
-use ottla_config::{TopicConfig, agreement, topic_keys};
+use ottla_config::keys::topic_keys;
+use ottla_config::{TopicConfig, agreement};
 use ottla_metadata::feature::Feature;
 use ottla_metadata::is_internal;
 use ottla_metadata::remote::{RemoteChange, TopicRestore};

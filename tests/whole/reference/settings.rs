@@ -1,9 +1,11 @@
 //! Generates the reference of settings.
 
-use ottla_config::group_keys::{GROUP_KEYS, GroupKey};
-use ottla_config::key::{ConfigKey, Effect, Kind, Valid};
-use ottla_config::topic_keys::{TOPIC_KEYS, TopicKey};
-use ottla_config::{broker_keys, subscription, tls};
+use ottla_config::keys::broker_keys;
+use ottla_config::keys::group_keys::{GROUP_KEYS, GroupKey};
+use ottla_config::keys::key::{ConfigKey, Effect, Kind, Valid};
+use ottla_config::keys::topic_keys::{TOPIC_KEYS, TopicKey};
+use ottla_config::security::tls;
+use ottla_config::subscription;
 
 use super::page::{Page, escape, link};
 

@@ -44,7 +44,7 @@ fn a_replaced_password_opens_nothing() {
         .0
     };
     assert_eq!([status("the old one"), status(PASSWORD)], [401, 200]);
-    assert!(with_old(ottla::config::sasl::Mechanism::Plain).is_err());
+    assert!(with_old(ottla::config::security::sasl::Mechanism::Plain).is_err());
 }
 
 /// A2.

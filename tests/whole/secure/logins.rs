@@ -5,9 +5,9 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use ottla::config::sasl::Mechanism;
 use ottla::config::security::Lookup;
-use ottla::config::tls::TlsConfig;
+use ottla::config::security::sasl::Mechanism;
+use ottla::config::security::tls::TlsConfig;
 use ottla::security::client::Login;
 use ottla::security::tls::ServerTls;
 use ottla::wire::error_code::ErrorCode;

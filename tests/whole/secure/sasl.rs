@@ -1,6 +1,6 @@
 //! Logins and users over the raw client, in a few words.
 
-use ottla::config::sasl::{Mechanism, PasswordLogin};
+use ottla::config::security::sasl::{Mechanism, PasswordLogin};
 use ottla::metadata::credential::ScramHash;
 use ottla::security::client::Login;
 use ottla::security::scram::SaltedPassword;

@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 
 use ottla::config::security::Lookup;
-use ottla::config::tls::TlsConfig;
+use ottla::config::security::tls::TlsConfig;
 use ottla::security::tls::ServerTls;
 use ottla::wire::error_code::ErrorCode;
 use ottla::wire::messages::incremental_alter_configs::{

@@ -4,7 +4,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use ottla::broker::alter_partition;
+use ottla::broker::control::alter_partition;
 use ottla::broker::fetch_session::PartitionAsk;
 use ottla::broker::handler::records::fetch::{Follower, standing};
 use ottla::controller::command::{Heartbeat, LogReport, RegisterBroker};

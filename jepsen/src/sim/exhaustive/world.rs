@@ -5,8 +5,8 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla::broker::alter_partition;
-use ottla::broker::controller_service::{altering, partition_data};
+use ottla::broker::control::alter_partition;
+use ottla::broker::control::controller_service::{altering, partition_data};
 use ottla::broker::handler::records::fetch::Follower;
 use ottla::controller::command::{AssignReplicas, ElectReplica};
 use ottla::controller::{

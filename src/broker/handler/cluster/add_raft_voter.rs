@@ -6,7 +6,7 @@ use ottla_raft::members::Order;
 use ottla_wire::messages::add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};
 
 use super::quorum_order::{change_quorum, parse_voter};
-use crate::context::Context;
+use crate::request::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -10,9 +10,9 @@ use ottla_wire::messages::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
 
-use crate::apis::is_served_on_quorum_listener;
-use crate::context::Context;
 use crate::reply::Reply;
+use crate::request::apis::is_served_on_quorum_listener;
+use crate::request::context::Context;
 use crate::transactions;
 
 /// The first `ApiVersions` version whose request has the name and version of the client's software.

@@ -7,10 +7,10 @@ use ottla_wire::messages::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
 
-use crate::authorize::{Operation, Resource, authorize, cluster_operations};
-use crate::context::Context;
-use crate::members;
-use crate::partitions::is_advertised_to_clients;
+use crate::control::members;
+use crate::request::authorize::{Operation, Resource, authorize, cluster_operations};
+use crate::request::context::Context;
+use crate::request::partitions::is_advertised_to_clients;
 
 /// The `endpoint_type` that asks for brokers.
 const ENDPOINT_TYPE_BROKER: i8 = 1;

@@ -9,9 +9,9 @@ use ottla_wire::messages::describe_nodes::{
     DescribeNodesRequest, DescribeNodesResponse, DescribedNode,
 };
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
-use crate::members;
+use crate::control::members;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle(cx: &Context, request: DescribeNodesRequest) -> DescribeNodesResponse {

@@ -10,9 +10,9 @@ use ottla_wire::messages::describe_quorum::{
     RequestedTopicData, TopicData,
 };
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
-use crate::members;
+use crate::control::members;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 

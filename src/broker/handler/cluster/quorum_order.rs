@@ -11,8 +11,8 @@ use ottla_raft::{DirectoryId, NodeId};
 use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
 

@@ -4,7 +4,7 @@ use ottla_raft::members::Order;
 use ottla_wire::messages::remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
 use super::quorum_order::{change_quorum, parse_voter};
-use crate::context::{Context, REQUEST_TIMEOUT_MS};
+use crate::request::context::{Context, REQUEST_TIMEOUT_MS};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

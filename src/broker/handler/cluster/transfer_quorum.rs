@@ -5,7 +5,7 @@ use ottla_raft::members::Order;
 use ottla_wire::messages::transfer_quorum::{TransferQuorumRequest, TransferQuorumResponse};
 
 use super::quorum_order::change_quorum;
-use crate::context::Context;
+use crate::request::context::Context;
 
 pub(crate) async fn handle(
     cx: &Context,

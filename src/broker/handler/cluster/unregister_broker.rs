@@ -6,8 +6,8 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use crate::ToErrorCode as _;
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::{Context, REQUEST_TIMEOUT_MS};
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::{Context, REQUEST_TIMEOUT_MS};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -7,8 +7,8 @@ use ottla_wire::messages::update_features::{
     FeatureUpdateKey, UpdatableFeatureResult, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::{Body, Context};
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::{Body, Context};
 
 /// The first version whose response has no per-feature results.
 const FIRST_VERSION_WITHOUT_PER_FEATURE_RESULTS: i16 = 2;

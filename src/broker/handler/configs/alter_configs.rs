@@ -6,12 +6,12 @@ use ottla_wire::messages::alter_configs::{
     AlterConfigsRequest, AlterConfigsResource, AlterConfigsResourceResponse, AlterConfigsResponse,
 };
 
-use crate::authorize::Operation;
-use crate::context::Context;
 use crate::handler::configs::config_resource::{check_access, parse_resource};
 use crate::handler::configs::incremental_alter_configs::{
     ErrorCodeAndMessage, submit_valid_changes,
 };
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -3,9 +3,9 @@
 use ottla_controller::command::{LOGGERS, NamedResource};
 use ottla_wire::error_code::ErrorCode;
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
-use crate::read_only;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::request::read_only;
 
 /// The resource type of a topic.
 pub(crate) const RESOURCE_TYPE_TOPIC: i8 = 2;

@@ -7,7 +7,8 @@
 use std::borrow::Cow;
 
 use ottla_config::describe::{self, ConfigEntry};
-use ottla_config::{ConfigSource, Layers, StaticConfig, agreement, topic_keys};
+use ottla_config::keys::topic_keys;
+use ottla_config::{ConfigSource, Layers, StaticConfig, agreement};
 use ottla_controller::command::{AlterConfigsError, NamedResource};
 use ottla_controller::decide::check_name;
 use ottla_metadata::{BrokerId, ConfigResource};
@@ -21,12 +22,12 @@ use ottla_wire::messages::describe_configs::{
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 
-use crate::authorize::Operation;
-use crate::context::Context;
 use crate::handler::configs::config_resource::{check_access, parse_resource};
 use crate::handler::configs::loggers;
 use crate::handler::monitoring::{activity, node_facts};
 use crate::handler::security::access_status;
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -3,8 +3,8 @@
 
 use std::borrow::Cow;
 
-use ottla_config::broker_keys;
-use ottla_config::key::ConfigKey;
+use ottla_config::keys::broker_keys;
+use ottla_config::keys::key::ConfigKey;
 use ottla_controller::command::{
     AlterConfigs, AlterResource, ConfigChange, ConfigOp, LOGGERS, NamedResource,
 };
@@ -15,10 +15,10 @@ use ottla_wire::messages::incremental_alter_configs::{
 };
 
 use crate::ToErrorCode as _;
-use crate::authorize::Operation;
-use crate::context::{Body, Context, REQUEST_TIMEOUT_MS};
 use crate::handler::configs::config_resource::{check_access, parse_resource};
 use crate::handler::configs::loggers;
+use crate::request::authorize::Operation;
+use crate::request::context::{Body, Context, REQUEST_TIMEOUT_MS};
 
 /// Users filter on the name of this logger, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ottla_broker::handler::incremental_alter_configs";

@@ -8,12 +8,12 @@ use ottla_wire::messages::list_config_resources::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
 use crate::handler::configs::config_resource::{
     RESOURCE_TYPE_BROKER, RESOURCE_TYPE_CLIENT_METRICS, RESOURCE_TYPE_GROUP, RESOURCE_TYPE_TOPIC,
 };
-use crate::partitions::is_advertised_to_clients;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::request::partitions::is_advertised_to_clients;
 
 /// The resource types that a request may name.
 const SUPPORTED_RESOURCE_TYPES: [i8; 5] = [

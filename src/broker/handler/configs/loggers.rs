@@ -5,12 +5,12 @@ use std::borrow::Cow;
 
 use ottla_config::ConfigSource;
 use ottla_config::describe::ConfigEntry;
-use ottla_config::key::Kind;
+use ottla_config::keys::key::Kind;
 use ottla_controller::command::ConfigOp;
 use ottla_telemetry::levels::{self, Level, ROOT};
 use ottla_wire::error_code::ErrorCode;
 
-use crate::context::Context;
+use crate::request::context::Context;
 
 type Refusal = (ErrorCode, Option<Cow<'static, str>>);
 

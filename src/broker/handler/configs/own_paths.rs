@@ -4,15 +4,15 @@
 //! access to the broker's files.
 
 use ottla_config::cordon::{self, CORDONED_LOG_DIRS};
-use ottla_config::tls::store_key;
+use ottla_config::security::tls::store_key;
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::{alter_configs, incremental_alter_configs};
 
 use super::config_resource::RESOURCE_TYPE_BROKER;
-use crate::authorize::{Operation, Resource, permits};
-use crate::context::{Body, Context};
 use crate::reply::Reply;
+use crate::request::authorize::{Operation, Resource, permits};
+use crate::request::context::{Body, Context};
 
 /// The operation of `IncrementalAlterConfigs` that deletes a key.
 const DELETE_OP: i8 = 1;
@@ -77,7 +77,7 @@ pub(crate) fn wait_for_cordoned_dirs_change(
         let (cx, changes) = pending?;
         let reason =
             "The controller has not confirmed the cordoned log directories yet: try again.";
-        let is_recorded = crate::cordon::await_cordoned_dirs_in_metadata(&cx.broker).await;
+        let is_recorded = crate::upkeep::cordon::await_cordoned_dirs_in_metadata(&cx.broker).await;
         (!is_recorded)
             .then(|| respond_with_error(&cx, &changes, ErrorCode::RequestTimedOut, reason))
     }

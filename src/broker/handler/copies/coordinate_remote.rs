@@ -3,9 +3,9 @@
 
 use ottla_wire::messages::coordinate_remote::{CoordinateRemoteRequest, CoordinateRemoteResponse};
 
-use crate::authorize::Operation;
-use crate::context::Context;
 use crate::remote::{Call, ask_tiering_thread_for_client};
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 
 pub(crate) async fn handle(
     cx: &Context,

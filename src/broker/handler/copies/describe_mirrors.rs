@@ -13,11 +13,11 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_mirrors::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 
-use crate::authorize::{Operation, Resource, has_authorizer, permits};
-use crate::context::Context;
 use crate::handler::transaction::list_transactions::list_transactions_in_partition;
 use crate::mirrors::{Asked, MirrorAnswer, call_mirror_task, refusal};
-use crate::partitions::await_metadata_applied;
+use crate::request::authorize::{Operation, Resource, has_authorizer, permits};
+use crate::request::context::Context;
+use crate::request::partitions::await_metadata_applied;
 
 /// The number of open transactions that one broker names.
 const NAMED_TRANSACTIONS_MAX: usize = 20;

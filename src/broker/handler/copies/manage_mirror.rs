@@ -2,9 +2,9 @@
 
 use ottla_wire::messages::manage_mirror::{ManageMirrorRequest, ManageMirrorResponse};
 
-use crate::authorize::Operation;
-use crate::context::Context;
 use crate::mirrors::{Asked, call_mirror_task};
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -7,9 +7,9 @@ use ottla_storage::producer_state::ProducerStates;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::read_producers::{ReadProducersRequest, ReadProducersResponse};
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
-use crate::partitions::{self, TopicNameOrId};
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::request::partitions::{self, TopicNameOrId};
 
 /// The maximum number of producers in a response, which keeps the response at about 1 MB. The least
 /// recently active producers are left out, because they are the least likely to retry a batch.

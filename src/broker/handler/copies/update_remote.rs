@@ -6,8 +6,8 @@ use ottla_metadata::remote::RemoteChange;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::update_remote::{UpdateRemoteRequest, UpdateRemoteResponse};
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::{Context, REQUEST_TIMEOUT_MS};
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::{Context, REQUEST_TIMEOUT_MS};
 
 pub(crate) async fn handle(
     cx: &Context,

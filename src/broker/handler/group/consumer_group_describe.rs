@@ -16,9 +16,11 @@ use ottla_wire::messages::consumer_group_describe::{
 };
 
 use crate::ToErrorCode as _;
-use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations, authorize};
-use crate::context::Context;
 use crate::handler::group;
+use crate::request::authorize::{
+    GROUP_OPERATIONS, Operation, Resource, allowed_operations, authorize,
+};
+use crate::request::context::Context;
 
 /// The values of the response field `member_type`, which tells whether a member uses the classic or
 /// the new consumer protocol.

@@ -17,9 +17,9 @@ use ottla_wire::messages::consumer_group_heartbeat::{
 use uuid::Uuid;
 
 use crate::ToErrorCode as _;
-use crate::authorize::{Operation, Resource, authorize, sight};
-use crate::context::Context;
 use crate::handler::group;
+use crate::request::authorize::{Operation, Resource, authorize, sight};
+use crate::request::context::Context;
 
 /// The first version in which the client generates its own member id.
 const FIRST_VERSION_WITH_CLIENT_GENERATED_MEMBER_ID: i16 = 1;

@@ -5,8 +5,8 @@ use ottla_metadata::{GROUP_TOPIC, TRANSACTION_TOPIC};
 use ottla_telemetry::problems::{Code, Problem};
 use ottla_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 
-use crate::context::Context;
 use crate::handler::topics::create_topics::{request_auto_creation, topic_with_defaults};
+use crate::request::context::Context;
 
 /// Users filter on the name of this logger, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ottla_broker::handler::coordinator_topic";

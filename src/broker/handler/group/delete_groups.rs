@@ -10,9 +10,9 @@ use ottla_wire::messages::delete_groups::{
 };
 
 use crate::ToErrorCode as _;
-use crate::authorize::Operation;
-use crate::context::Context;
 use crate::handler::group;
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 
 /// The maximum number of groups that one request deletes concurrently. Concurrent deletions can
 /// share a batch in `__consumer_offsets`. The limit leaves room in the coordinator's queues for

@@ -9,9 +9,9 @@ use ottla_wire::messages::describe_groups::{
 };
 
 use crate::ToErrorCode as _;
-use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations};
-use crate::context::Context;
 use crate::handler::group;
+use crate::request::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations};
+use crate::request::context::Context;
 
 /// The first version that returns `GROUP_ID_NOT_FOUND` for an unknown group. Earlier versions
 /// succeed and report the group as `Dead`.

@@ -16,10 +16,10 @@ use ottla_wire::messages::find_coordinator::{
 };
 
 use super::coordinator_topic;
-use crate::authorize::{Operation, Resource, permits};
-use crate::context::Context;
 use crate::handler::{group, transaction};
-use crate::partitions::advertised_endpoint;
+use crate::request::authorize::{Operation, Resource, permits};
+use crate::request::context::Context;
+use crate::request::partitions::advertised_endpoint;
 use crate::transactions;
 
 /// The first version in which a request can name several keys.

@@ -6,8 +6,8 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
 use crate::ToErrorCode as _;
-use crate::context::Context;
 use crate::handler::group;
+use crate::request::context::Context;
 
 pub(crate) async fn handle(cx: &Context, request: HeartbeatRequest<'_>) -> HeartbeatResponse {
     HeartbeatResponse {

@@ -14,8 +14,8 @@ use ottla_wire::messages::join_group::{
 use uuid::Uuid;
 
 use crate::ToErrorCode as _;
-use crate::context::Context;
 use crate::handler::group;
+use crate::request::context::Context;
 
 /// A generated member id starts with the group instance id or client id, truncated to this many
 /// bytes. Kafka's clients limit an instance id to 249 characters, so their instance ids are not

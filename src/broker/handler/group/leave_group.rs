@@ -8,8 +8,8 @@ use ottla_wire::messages::leave_group::{
 };
 
 use crate::ToErrorCode as _;
-use crate::context::Context;
 use crate::handler::group;
+use crate::request::context::Context;
 
 /// The first version in which a request can name several members.
 const FIRST_VERSION_WITH_MULTIPLE_MEMBERS: i16 = 3;

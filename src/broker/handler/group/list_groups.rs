@@ -6,8 +6,8 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_wire::messages::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
 use crate::ToErrorCode as _;
-use crate::authorize::{Operation, Resource, permits};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, permits};
+use crate::request::context::Context;
 
 pub(crate) async fn handle(
     cx: &Context,

@@ -17,10 +17,10 @@ use ottla_wire::messages::offset_commit::{
 use uuid::Uuid;
 
 use crate::ToErrorCode as _;
-use crate::authorize::{Operation, find_allowed_topic};
-use crate::context::Context;
 use crate::handler::group;
-use crate::partitions::{self, TopicNameOrId};
+use crate::request::authorize::{Operation, find_allowed_topic};
+use crate::request::context::Context;
+use crate::request::partitions::{self, TopicNameOrId};
 
 /// The first version that has a specific error code for an unknown group.
 const FIRST_VERSION_WITH_GROUP_ID_NOT_FOUND: i16 = 9;

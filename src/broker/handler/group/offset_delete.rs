@@ -8,10 +8,10 @@ use ottla_wire::messages::offset_delete::{
 };
 
 use crate::ToErrorCode as _;
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
 use crate::handler::group;
-use crate::partitions::{self, TopicNameOrId};
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::request::partitions::{self, TopicNameOrId};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -18,9 +18,9 @@ use ottla_wire::messages::offset_fetch::{
 use uuid::Uuid;
 
 use crate::ToErrorCode as _;
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
 use crate::handler::group;
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
 
 /// The first version with an error code for the whole group. Earlier versions repeat the error for
 /// each partition.

@@ -9,8 +9,8 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use crate::ToErrorCode as _;
-use crate::context::Context;
 use crate::handler::group;
+use crate::request::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

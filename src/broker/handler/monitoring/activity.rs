@@ -14,9 +14,9 @@ use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
 use crate::activity::GroupSample;
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
 use crate::handler::security::access_status::json_config_entry;
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
 
 /// Each row of statistics is sent as a config entry with a JSON value. This is the maximum size of
 /// that value: the Kafka protocol's maximum string length. A group id alone can be this long, so

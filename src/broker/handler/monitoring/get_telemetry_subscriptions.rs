@@ -6,8 +6,8 @@ use ottla_wire::messages::get_telemetry_subscriptions::{
 };
 use uuid::Uuid;
 
-use crate::context::Context;
 use crate::handler::monitoring::telemetry::identify_client;
+use crate::request::context::Context;
 
 /// The ids of zstd, lz4, gzip and snappy, in order of preference. A client uses the first codec
 /// that it supports.

@@ -24,10 +24,10 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::Broker;
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
 use crate::handler::security::access_status::json_config_entry;
 use crate::problems::settings;
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
 
 /// The timeout of a DNS lookup. A host name that takes longer is reported as unresolved.
 const DNS_TIMEOUT: Duration = Duration::from_secs(5);

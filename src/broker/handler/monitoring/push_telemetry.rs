@@ -5,8 +5,8 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::push_telemetry::{PushTelemetryRequest, PushTelemetryResponse};
 
 use crate::client_metrics::TelemetryPush;
-use crate::context::Context;
 use crate::handler::monitoring::telemetry::identify_client;
+use crate::request::context::Context;
 
 /// Kafka reserves the UUIDs 0 and 1, so they are not valid client instance ids.
 const RESERVED_UUID_MAX: u128 = 1;

@@ -10,7 +10,7 @@ use ottla_wire::error_code::ErrorCode;
 use uuid::Uuid;
 
 use crate::client_metrics::{Client, Refusal};
-use crate::context::Context;
+use crate::request::context::Context;
 
 /// Kafka's placeholder for the software name and version of a client that has not sent them.
 const UNKNOWN_SOFTWARE: &str = "unknown";

@@ -19,12 +19,12 @@ use ottla_wire::messages::delete_records::{
 
 use crate::ToErrorCode as _;
 use crate::apply::partition_config;
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
-use crate::partitions::{self, TopicNameOrId};
-use crate::read_only;
 use crate::remote::Call;
-use crate::wait::{PendingResults, outcome_or_timeout};
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::request::partitions::{self, TopicNameOrId};
+use crate::request::read_only;
+use crate::request::wait::{PendingResults, outcome_or_timeout};
 
 /// The special offset that requests deletion up to the high watermark.
 const HIGH_WATERMARK_SENTINEL_OFFSET: i64 = -1;

@@ -62,14 +62,14 @@ use ottla_wire::Uuid;
 use ottla_wire::messages::fetch::{FetchRequest, FetchResponse};
 use ottla_wire::reader::DecodeError;
 
-use crate::authorize::{Operation, Resource, authorize, has_authorizer};
-use crate::context::{Body, Context};
 use crate::fetch_session::{
     Admission, Grant, PartitionAsk, PartitionKey, SessionAsk, SessionCache, TopicKey, Viewpoint,
     Visit,
 };
-use crate::partitions;
 use crate::reply::Reply;
+use crate::request::authorize::{Operation, Resource, authorize, has_authorizer};
+use crate::request::context::{Body, Context};
+use crate::request::partitions;
 use answer::{answer, refuse};
 use read::FetchResults;
 use steps::ReadStepOutcome;

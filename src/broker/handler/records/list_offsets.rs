@@ -19,9 +19,9 @@ use ottla_wire::messages::list_offsets::{
     ListOffsetsTopicResponse,
 };
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
-use crate::partitions::{self, TopicNameOrId};
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::request::partitions::{self, TopicNameOrId};
 
 const CONSUMER_REPLICA_ID: i32 = -1;
 /// The replica id that debugging tools send. Followers, and not just the leader, answer a request

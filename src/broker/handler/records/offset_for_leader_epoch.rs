@@ -9,9 +9,9 @@ use ottla_wire::messages::offset_for_leader_epoch::{
     OffsetForLeaderPartition, OffsetForLeaderTopicResult,
 };
 
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
-use crate::partitions::{self, TopicNameOrId};
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
+use crate::request::partitions::{self, TopicNameOrId};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

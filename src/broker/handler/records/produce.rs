@@ -14,7 +14,7 @@
 //!   client's retry creates no duplicate.
 //! - A broker that knows its metadata to be outdated appends nothing. If the broker's process was
 //!   paused, the broker waits to hear from the controller before appending: see
-//!   [`contact`](crate::contact).
+//!   [`contact`](crate::control::contact).
 //! - If a log's disk cannot keep up, the request is delayed before the append. Later requests on
 //!   the same connection wait too.
 //! - A request with `acks=0` gets no response. If any partition fails, the broker closes the
@@ -45,7 +45,6 @@ use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::validate::{Arrival, RejectedRecord, ValidateError};
 use ottla_telemetry::clock;
 use ottla_telemetry::holdings::Holder;
-use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
@@ -53,16 +52,16 @@ use ottla_wire::messages::produce::{
 };
 use ottla_wire::reader::DecodeError;
 use ottla_wire::records::{Records, range_within};
-use ottla_wire::wording;
+use ottla_wire::{Uuid, wording};
 
 use crate::ToErrorCode as _;
-use crate::authorize::{Operation, Resource, authorize, find_allowed_topic};
-use crate::context::{Body, Context};
-use crate::partitions::{self, PartitionLookupError, TopicNameOrId};
-use crate::read_only;
 use crate::reply::{CloseReason, Reply};
+use crate::request::authorize::{Operation, Resource, authorize, find_allowed_topic};
+use crate::request::context::{Body, Context};
+use crate::request::partitions::{self, PartitionLookupError, TopicNameOrId};
+use crate::request::read_only;
+use crate::request::wait::{Outcome, PendingResults, outcome_or_timeout};
 use crate::transactions::TransactionIdentity;
-use crate::wait::{Outcome, PendingResults, outcome_or_timeout};
 use checks::{BatchValidation, RequestValidation};
 
 /// Users filter on the name of this logger, so it does not follow the path of the module.

@@ -8,8 +8,8 @@ use ottla_wire::messages::alter_partition_reassignments::{
 };
 
 use crate::ToErrorCode;
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -13,8 +13,8 @@ use ottla_wire::messages::alter_replica_log_dirs::{
     AlterReplicaLogDirsResponse,
 };
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

@@ -19,9 +19,9 @@ use super::named_logs::{
     PARTITIONS_MAX, find_replica, group_by_topic, topic_name, unavailable_error_code,
 };
 use crate::Broker;
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
-use crate::scrub::Pass;
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
+use crate::upkeep::scrub::Pass;
 
 /// A request with null `topics` asks for all replicas that are damaged or may have lost records. At
 /// most this many are listed.

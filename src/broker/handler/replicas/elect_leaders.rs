@@ -9,10 +9,11 @@ use ottla_wire::messages::elect_leaders::{
     ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult,
 };
 
-use crate::admin::controller_timeout;
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
-use crate::{Broker, ToErrorCode, unclean_recovery};
+use crate::control::admin::controller_timeout;
+use crate::control::unclean_recovery;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::{Broker, ToErrorCode};
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -8,8 +8,8 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::elect_replica::{ElectReplicaRequest, ElectReplicaResponse};
 
 use crate::ToErrorCode;
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 
 /// Whether the cluster's feature level is too low for `ElectReplica`. If so, the controller may run
 /// an older release without this API.

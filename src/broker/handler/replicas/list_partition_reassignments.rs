@@ -7,9 +7,9 @@ use ottla_wire::messages::list_partition_reassignments::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
 use crate::handler::topics::topic_view::wire_broker_ids;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

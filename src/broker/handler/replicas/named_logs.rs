@@ -11,7 +11,7 @@ use ottla_wire::error_code::ErrorCode;
 use uuid::Uuid;
 
 use crate::Broker;
-use crate::partitions::{TopicNameOrId, find_partition, find_topic};
+use crate::request::partitions::{TopicNameOrId, find_partition, find_topic};
 
 /// The most partitions that one request may name.
 pub(crate) const PARTITIONS_MAX: usize = 100_000;

@@ -7,9 +7,9 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::read_log_range::{ReadLogRangeRequest, ReadLogRangeResponse};
 
 use super::named_logs::{find_replica, unavailable_error_code};
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
-use crate::repair::donor::{self, RANGE_RESPONSE_BYTES_MAX};
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::upkeep::repair::donor::{self, RANGE_RESPONSE_BYTES_MAX};
 
 pub(crate) async fn handle(
     cx: &Context,

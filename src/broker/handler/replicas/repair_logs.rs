@@ -8,10 +8,10 @@ use ottla_wire::messages::repair_logs::{
 use uuid::Uuid;
 
 use super::named_logs::{PARTITIONS_MAX, find_replica, group_by_topic, topic_name};
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
-use crate::partitions::{TopicNameOrId, await_local_leader, find_leader_view};
-use crate::repair::skip;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::request::partitions::{TopicNameOrId, await_local_leader, find_leader_view};
+use crate::upkeep::repair::skip;
 
 pub(crate) async fn handle(
     cx: &Context,

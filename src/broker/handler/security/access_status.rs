@@ -4,10 +4,10 @@
 
 use ottla_config::ConfigSource;
 use ottla_config::describe::ConfigEntry;
-use ottla_config::key::Kind;
+use ottla_config::keys::key::Kind;
 use ottla_security::access::{CALLER_ENTRY, CALLER_GROUP_ENTRY, DENIAL_ENTRY, STATUS_ENTRY};
 
-use crate::context::Context;
+use crate::request::context::Context;
 
 pub(crate) fn status_as_config_entries(cx: &Context) -> Vec<ConfigEntry> {
     let (status, denials) = cx.broker.security.access.status();

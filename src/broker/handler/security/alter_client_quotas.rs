@@ -14,8 +14,8 @@ use ottla_wire::messages::alter_client_quotas::{
 };
 
 use super::{Failure, ask_controller, check_cluster_access, error_code_and_message};
-use crate::authorize::Operation;
-use crate::context::Context;
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 
 type QuotaChange = (QuotaEntity, QuotaKey, Option<QuotaValue>);
 

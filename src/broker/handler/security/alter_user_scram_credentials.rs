@@ -18,8 +18,8 @@ use ottla_wire::messages::alter_user_scram_credentials::{
 };
 
 use super::{Failure, ask_controller, check_cluster_access, error_code_and_message};
-use crate::authorize::Operation;
-use crate::context::Context;
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 
 type UserAndParsedChange<'r> = (Cow<'r, str>, Result<CredentialChange, Failure>);
 

@@ -7,8 +7,8 @@ use ottla_wire::messages::create_acls::{AclCreationResult, CreateAclsRequest, Cr
 use super::{
     Failure, acl_fields, ask_controller, check_access_to_acl_apis, error_code_and_message,
 };
-use crate::authorize::Operation;
-use crate::context::Context;
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

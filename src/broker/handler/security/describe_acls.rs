@@ -7,8 +7,8 @@ use ottla_wire::messages::describe_acls::{
 };
 
 use super::{Failure, acl_fields, check_access_to_acl_apis, error_code_and_message};
-use crate::authorize::Operation;
-use crate::context::Context;
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

@@ -11,8 +11,8 @@ use ottla_wire::messages::describe_client_quotas::{
 };
 
 use super::{Failure, check_cluster_access, error_code_and_message};
-use crate::authorize::Operation;
-use crate::context::Context;
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 
 /// The values of a filter component's `match_type`: match one exact name, the default entity, or
 /// any name.

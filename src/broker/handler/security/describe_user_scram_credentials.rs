@@ -12,8 +12,8 @@ use ottla_wire::messages::describe_user_scram_credentials::{
 };
 
 use super::{Failure, check_cluster_access, error_code_and_message};
-use crate::authorize::Operation;
-use crate::context::Context;
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

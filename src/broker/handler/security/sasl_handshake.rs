@@ -4,7 +4,7 @@
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 
-use crate::context::Context;
+use crate::request::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

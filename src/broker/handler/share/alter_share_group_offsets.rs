@@ -16,10 +16,10 @@ use ottla_wire::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsResponseTopic as Topic, CopiedProgress,
 };
 
-use crate::authorize::{Operation, Resource, authorize, find_allowed_topic};
-use crate::context::Context;
 use crate::handler::share;
-use crate::partitions::{TopicNameOrId, find_partition};
+use crate::request::authorize::{Operation, Resource, authorize, find_allowed_topic};
+use crate::request::context::Context;
+use crate::request::partitions::{TopicNameOrId, find_partition};
 use crate::share::{Refusal, inspect, store};
 
 pub(crate) async fn handle<'r>(

@@ -10,10 +10,10 @@ use ottla_wire::messages::delete_share_group_offsets::{
     DeleteShareGroupOffsetsResponseTopic as Topic,
 };
 
-use crate::authorize::{Operation, find_allowed_topic};
-use crate::context::Context;
 use crate::handler::share;
-use crate::partitions::TopicNameOrId;
+use crate::request::authorize::{Operation, find_allowed_topic};
+use crate::request::context::Context;
+use crate::request::partitions::TopicNameOrId;
 use crate::share::Refusal;
 
 pub(crate) async fn handle<'r>(

@@ -23,9 +23,9 @@ use ottla_wire::messages::describe_share_group_offsets::{
 use ottla_wire::messages::inspect_share_partitions::InspectedPartition;
 
 use crate::Broker;
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
 use crate::handler::share;
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
 use crate::share::{
     Refusal, TopicIdPartition, check_group_access, inspect, problems, session, store,
 };

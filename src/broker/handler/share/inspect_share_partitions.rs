@@ -6,8 +6,8 @@ use ottla_wire::messages::inspect_share_partitions::{
     InspectSharePartitionsRequest, InspectSharePartitionsResponse,
 };
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 use crate::share::inspect;
 
 pub(crate) async fn handle(

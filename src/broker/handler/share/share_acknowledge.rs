@@ -7,7 +7,7 @@ use ottla_wire::messages::share_acknowledge::{
 };
 
 use super::LeaderEndpoints;
-use crate::context::Context;
+use crate::request::context::Context;
 use crate::share::acknowledge::RequestedAcks;
 use crate::share::session::{self, CLOSING_EPOCH, Session};
 use crate::share::{self, Refusal};

@@ -18,8 +18,8 @@ use ottla_wire::messages::share_fetch::{
 use ottla_wire::records::{ExternalRange, Records};
 
 use super::LeaderEndpoints;
-use crate::context::{Body, Context};
 use crate::reply::Reply;
+use crate::request::context::{Body, Context};
 use crate::share::acknowledge::{AppliedAcks, RequestedAcks};
 use crate::share::gather::{FetchLimits, RecordGatherer};
 use crate::share::session::{self, CLOSING_EPOCH, OPENING_EPOCH, Session};

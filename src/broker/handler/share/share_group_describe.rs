@@ -8,9 +8,11 @@ use ottla_wire::messages::share_group_describe::{
     TopicPartitions,
 };
 
-use crate::authorize::{GROUP_OPERATIONS, Operation, Resource, allowed_operations, authorize};
-use crate::context::Context;
 use crate::handler::{group, share};
+use crate::request::authorize::{
+    GROUP_OPERATIONS, Operation, Resource, allowed_operations, authorize,
+};
+use crate::request::context::Context;
 use crate::share::Refusal;
 
 pub(crate) async fn handle<'r>(

@@ -8,9 +8,9 @@ use ottla_wire::messages::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
 };
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
 use crate::handler::{group, share};
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 use crate::share::{Refusal, check_member_access};
 
 pub(crate) async fn handle<'r>(

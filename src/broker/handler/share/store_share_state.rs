@@ -6,8 +6,8 @@ use ottla_metadata::{PartitionIndex, TopicId};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::store_share_state::{StoreShareStateRequest, StoreShareStateResponse};
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 use crate::share::store;
 
 pub(crate) async fn handle(

@@ -4,8 +4,8 @@
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::take_share_turn::{TakeShareTurnRequest, TakeShareTurnResponse};
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 use crate::share::permission_requests;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]

@@ -18,11 +18,13 @@ use ottla_wire::writer::Writer;
 use uuid::Uuid;
 
 use super::*;
-use crate::controller_channel::{Carried, Carry, CarryClass, ControllerChannel, Unanswered};
-use crate::controller_service::{ControllerService, Served};
-use crate::dispatch::Dispatcher;
-use crate::lifecycle::{Lifecycle, Registration, State};
+use crate::control::controller_channel::{
+    Carried, Carry, CarryClass, ControllerChannel, Unanswered,
+};
+use crate::control::controller_service::{ControllerService, Served};
+use crate::control::lifecycle::{Lifecycle, Registration, State};
 use crate::reply::{CloseReason, Reply, Service as _};
+use crate::request::dispatch::Dispatcher;
 
 const CLUSTER_UUID: Uuid = Uuid::from_u128(7);
 const CONTROLLER_API_VERSION: i16 = 1;

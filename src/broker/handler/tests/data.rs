@@ -24,8 +24,8 @@ use ottla_wire::writer::Piece;
 use ottla_wire::{Uuid, frame};
 
 use super::*;
-use crate::dispatch::Dispatcher;
 use crate::reply::{CloseReason, Service};
+use crate::request::dispatch::Dispatcher;
 
 /// Starts a data directory on the simulated disk. The directory has no I/O threads, so the caller
 /// must spawn `run_log_dir_io_loop` for it.

@@ -15,9 +15,9 @@ use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use uuid::Uuid;
 
 use super::*;
-use crate::assign_replicas;
+use crate::control::assign_replicas;
+use crate::control::lifecycle::{Lifecycle, Registration};
 use crate::handler::replicas::{alter_replica_log_dirs, describe_log_dirs};
-use crate::lifecycle::{Lifecycle, Registration};
 
 const TWO_LOG_DIRS: &[(&str, &str)] = &[("log.dirs", "/data0,/data1")];
 

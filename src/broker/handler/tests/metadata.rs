@@ -8,7 +8,7 @@ use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use super::*;
 use crate::handler::cluster::{api_versions, describe_cluster};
 use crate::handler::topics::metadata::handle;
-use crate::partitions::advertised_endpoint;
+use crate::request::partitions::advertised_endpoint;
 
 fn topic_by_name(name: &str) -> MetadataRequestTopic<'_> {
     MetadataRequestTopic {

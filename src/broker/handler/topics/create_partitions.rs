@@ -8,9 +8,9 @@ use ottla_wire::messages::create_partitions::{
 };
 
 use crate::ToErrorCode as _;
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
 use crate::handler::repeated;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 
 /// The first version in which a client that exceeds its controller mutation quota gets an error
 /// instead of only being throttled.

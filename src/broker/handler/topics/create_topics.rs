@@ -19,11 +19,12 @@ use ottla_wire::messages::create_topics::{
 };
 use ottla_wire::reader::{DecodeError, Reader};
 
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::{ConnectionContext, Context};
-use crate::dispatch::Dispatcher;
+use crate::ToErrorCode as _;
 use crate::handler::repeated;
-use crate::{ToErrorCode as _, read_only};
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::{ConnectionContext, Context};
+use crate::request::dispatch::Dispatcher;
+use crate::request::read_only;
 
 /// Users filter on the name of this logger, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ottla_broker::handler::create_topics";

@@ -11,10 +11,10 @@ use ottla_wire::messages::delete_topics::{
     DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
 };
 
-use crate::admin_error::DeleteTopicErrorCode as _;
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
 use crate::handler::repeated;
+use crate::request::admin_error::DeleteTopicErrorCode as _;
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
 
 /// The first version that can name topics by id.
 const FIRST_VERSION_WITH_TOPIC_IDS: i16 = 6;

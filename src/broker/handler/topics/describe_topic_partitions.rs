@@ -16,11 +16,11 @@ use ottla_wire::messages::describe_topic_partitions::{
     RequestedCursor, TopicRequest,
 };
 
-use crate::authorize::{
+use crate::handler::topics::topic_view::{is_broker_alive, offline_replicas, wire_broker_ids};
+use crate::request::authorize::{
     Operation, Resource, TOPIC_OPERATIONS, allowed_operations, authorize, permits,
 };
-use crate::context::Context;
-use crate::handler::topics::topic_view::{is_broker_alive, offline_replicas, wire_broker_ids};
+use crate::request::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

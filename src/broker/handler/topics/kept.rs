@@ -10,7 +10,7 @@ use ottla_metadata::feature::Feature;
 use ottla_wire::error_code::ErrorCode;
 
 use crate::ToErrorCode as _;
-use crate::context::Context;
+use crate::request::context::Context;
 
 /// The error code and the error message for a response.
 pub(crate) type CodeAndMessage = (ErrorCode, Option<Cow<'static, str>>);

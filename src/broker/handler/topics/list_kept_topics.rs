@@ -7,8 +7,8 @@ use ottla_wire::messages::list_kept_topics::{
     KeptTopic, ListKeptTopicsRequest, ListKeptTopicsResponse,
 };
 
-use crate::authorize::{Operation, Resource, permits};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, permits};
+use crate::request::context::Context;
 
 #[allow(clippy::unused_async, reason = "every handler is called the same way")]
 pub(crate) async fn handle<'r>(

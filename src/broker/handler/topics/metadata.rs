@@ -29,18 +29,18 @@ use ottla_wire::messages::metadata::{
 use ottla_wire::writer::{EncodeError, Writer};
 use tokio::sync::OnceCell;
 
-use crate::authorize::{
-    Operation, Resource, TOPIC_OPERATIONS, allowed_operations, cluster_operations,
-    find_allowed_topic, has_authorizer, permits,
-};
-use crate::context::{Body, Context};
 use crate::handler::topics::create_topics::{
     may_create_topic, request_auto_creation, topic_with_defaults,
 };
 use crate::handler::topics::topic_view::{is_broker_alive, offline_replicas, wire_broker_ids};
-use crate::partitions::{TopicNameOrId, is_advertised_to_clients};
 use crate::registry;
 use crate::reply::{CloseReason, Reply};
+use crate::request::authorize::{
+    Operation, Resource, TOPIC_OPERATIONS, allowed_operations, cluster_operations,
+    find_allowed_topic, has_authorizer, permits,
+};
+use crate::request::context::{Body, Context};
+use crate::request::partitions::{TopicNameOrId, is_advertised_to_clients};
 
 /// The first version in which an empty list selects no topics. Version 0 has no null list, and uses
 /// the empty list for all topics.

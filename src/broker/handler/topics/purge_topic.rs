@@ -8,8 +8,8 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::purge_topic::{PurgeTopicRequest, PurgeTopicResponse};
 
 use super::kept;
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
 
 pub(crate) async fn handle<'r>(
     cx: &Context,

@@ -9,8 +9,8 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::restore_topic::{RestoreTopicRequest, RestoreTopicResponse};
 
 use super::kept::{self, CodeAndMessage};
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
 
 const WAIT_UNTIL_WRITABLE_TIMEOUT: Duration = Duration::from_secs(5);
 

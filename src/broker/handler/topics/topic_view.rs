@@ -2,7 +2,7 @@
 
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage};
 
-use crate::partitions::is_advertised_to_clients;
+use crate::request::partitions::is_advertised_to_clients;
 
 /// Converts broker ids to the protocol's integers.
 pub(crate) fn wire_broker_ids(ids: &[BrokerId]) -> Vec<i32> {

@@ -8,10 +8,10 @@ use ottla_storage::producer_state::TxnVersion;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-use crate::authorize::Operation;
-use crate::context::Context;
 use crate::handler::group::{self, coordinator_topic};
 use crate::handler::transaction;
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 use crate::transactions;
 
 pub(crate) async fn handle(

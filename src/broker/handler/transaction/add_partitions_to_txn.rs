@@ -18,10 +18,10 @@ use ottla_wire::messages::add_partitions_to_txn::{
     AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
 };
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
 use crate::handler::transaction;
-use crate::partitions::{TopicNameOrId, find_partition, find_topic};
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
+use crate::request::partitions::{TopicNameOrId, find_partition, find_topic};
 use crate::transactions;
 
 /// The first `AddPartitionsToTxn` version that is for requests between brokers. Producers send the

@@ -5,9 +5,9 @@
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::defer_txn_marker::{DeferTxnMarkerRequest, DeferTxnMarkerResponse};
 
-use crate::authorize::{Operation, Resource, authorize};
-use crate::context::Context;
 use crate::handler::topics::kept;
+use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::context::Context;
 use crate::transactions::defer_marker_command;
 
 pub(crate) async fn handle(

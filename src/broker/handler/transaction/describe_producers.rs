@@ -14,9 +14,9 @@ use ottla_wire::messages::describe_producers::{
     TopicResponse,
 };
 
-use crate::authorize::{Operation, find_allowed_topic};
-use crate::context::Context;
-use crate::partitions::{
+use crate::request::authorize::{Operation, find_allowed_topic};
+use crate::request::context::Context;
+use crate::request::partitions::{
     TopicNameOrId, await_leader_view, await_local_leader, find_local_follower,
 };
 

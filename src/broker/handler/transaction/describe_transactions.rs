@@ -8,9 +8,9 @@ use ottla_wire::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
 
-use crate::authorize::{Operation, Resource, permits};
-use crate::context::Context;
 use crate::handler::transaction;
+use crate::request::authorize::{Operation, Resource, permits};
+use crate::request::context::Context;
 use crate::{ToErrorCode as _, transactions};
 
 pub(crate) async fn handle<'r>(

@@ -6,9 +6,9 @@ use ottla_coordinator::transaction::state::Producer;
 use ottla_storage::producer_state::TxnVersion;
 use ottla_wire::messages::end_txn::{EndTxnRequest, EndTxnResponse};
 
-use crate::authorize::Operation;
-use crate::context::Context;
 use crate::handler::transaction;
+use crate::request::authorize::Operation;
+use crate::request::context::Context;
 use crate::transactions;
 
 /// The first `EndTxn` version that uses the protocol of `transaction.version` 2 (KIP-890). Its

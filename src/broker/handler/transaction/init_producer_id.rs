@@ -7,9 +7,9 @@ use ottla_coordinator::transaction::state::Producer;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
-use crate::authorize::{Operation, Resource, authorize, may_write_any_topic};
-use crate::context::Context;
 use crate::handler::transaction;
+use crate::request::authorize::{Operation, Resource, authorize, may_write_any_topic};
+use crate::request::context::Context;
 use crate::transactions;
 
 /// Users filter on the name of this logger, so it does not follow the path of the module.

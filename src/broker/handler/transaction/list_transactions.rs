@@ -14,8 +14,8 @@ use ottla_wire::messages::list_transactions::{
 };
 
 use crate::ToErrorCode as _;
-use crate::authorize::{Operation, Resource, permits};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, permits};
+use crate::request::context::Context;
 
 /// State names that Kafka accepts in a filter, although no listed transaction is ever in these
 /// states.

@@ -17,15 +17,16 @@ use ottla_wire::messages::txn_offset_commit::{
     TxnOffsetCommitResponseTopic,
 };
 
-use crate::authorize::{Operation, find_allowed_topic};
-use crate::context::Context;
+use crate::ToErrorCode as _;
 use crate::handler::group::{self, offset_commit};
 use crate::handler::transaction;
-use crate::partitions::{TopicNameOrId, await_local_leader};
+use crate::request::authorize::{Operation, find_allowed_topic};
+use crate::request::context::Context;
+use crate::request::partitions::{TopicNameOrId, await_local_leader};
+use crate::request::read_only;
 use crate::transactions::{
     TransactionIdentity, VerificationError, begin_verification, verify_with_coordinator,
 };
-use crate::{ToErrorCode as _, read_only};
 
 /// The first version whose producers do not treat `COORDINATOR_LOAD_IN_PROGRESS` as fatal
 /// (KAFKA-7296).

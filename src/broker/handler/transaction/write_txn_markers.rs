@@ -15,8 +15,8 @@ use ottla_wire::messages::write_txn_markers::{
     WritableTxnMarkerTopicResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
 use crate::transactions::write_markers;
 
 pub(crate) async fn handle<'r>(

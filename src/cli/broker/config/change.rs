@@ -10,7 +10,7 @@ use ottla_cli_base::output::{Report, Table, joined, print};
 use ottla_cli_base::say;
 use ottla_cli_base::value::KeyValue;
 use ottla_client::{Topics, message};
-use ottla_config::acl_groups;
+use ottla_config::security::acl_groups;
 use serde::Serialize;
 
 use super::{ONLY_IN_OTTLA, Scope, Setting, is_used, of_brokers};

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use ottla_cli_base::private_file;
-use ottla_config::file::read_text;
+use ottla_config::source::file::read_text;
 use serde::{Deserialize, Serialize};
 
 use super::layout::Layout;

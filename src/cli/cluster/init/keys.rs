@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use ottla_config::tls::ClientAuth;
+use ottla_config::security::tls::ClientAuth;
 use ottla_config::{NodeConfig, Secret};
 use ottla_security::authority::{Authority, is_host};
 use ottla_security::files::read_secret;

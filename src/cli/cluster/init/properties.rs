@@ -80,7 +80,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, properties.to_string()).unwrap();
         assert_eq!(
-            ottla_config::file::read(file.path()).unwrap(),
+            ottla_config::source::file::read(file.path()).unwrap(),
             properties.settings().collect::<Vec<_>>()
         );
     }

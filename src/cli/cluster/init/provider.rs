@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use ottla_config::Secret;
-use ottla_config::key::list_items;
+use ottla_config::keys::key::list_items;
 use ottla_platform::shell::shell_word;
 use ottla_security::files::read_secret;
 

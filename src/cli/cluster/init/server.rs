@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use ottla_cli_base::output::joined;
-use ottla_config::file::OWN_DIRECTORY;
-use ottla_config::providers::has_placeholder;
+use ottla_config::source::file::OWN_DIRECTORY;
+use ottla_config::source::providers::has_placeholder;
 use ottla_config::{NodeConfig, Sources, is_loopback};
 
 use super::directory::MANIFEST;

@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result};
 use ottla_cli_base::configs::{self, Kind};
 use ottla_client::{Client, told};
-use ottla_config::topic_keys::TOPIC_KEYS;
+use ottla_config::keys::topic_keys::TOPIC_KEYS;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,

@@ -1,10 +1,9 @@
 //! Plans users and ACLs, and refuses a plan after which its caller could not apply the files again.
 
-use core::net::{IpAddr, Ipv4Addr};
 use std::collections::BTreeSet;
 
-use ottla_config::acl_groups;
-use ottla_config::security::AuthorizerConfig;
+use core::net::{IpAddr, Ipv4Addr};
+use ottla_config::security::{AuthorizerConfig, acl_groups};
 use ottla_config::share::{COPIES_RECORDS, DEAD_LETTER_TOPIC};
 use ottla_metadata::acl::{Acl, Operation, PatternType, Permission, ResourceType};
 use ottla_metadata::credential::ScramHash;

@@ -1,7 +1,7 @@
 //! Classifies the changes that `ottla apply` makes only with `--allow`.
 
 use clap::ValueEnum;
-use ottla_config::acl_groups;
+use ottla_config::security::acl_groups;
 use ottla_config::share::DEAD_LETTER_TOPIC;
 use ottla_metadata::mirror::DELETE_PROTECTION;
 

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use ottla_config::ConfigSource;
-use ottla_config::key::list_items;
-use ottla_config::topic_keys::{
+use ottla_config::keys::key::list_items;
+use ottla_config::keys::topic_keys::{
     CLEANUP_POLICY, MIN_COMPACTION_LAG_MS, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS,
     TopicKey,
 };
@@ -233,7 +233,7 @@ impl Layers {
 
 #[cfg(test)]
 mod tests {
-    use ottla_config::topic_keys;
+    use ottla_config::keys::topic_keys;
 
     use super::Limit::{Age, Compaction, NoTiering, Size, TieredSize};
     use super::*;

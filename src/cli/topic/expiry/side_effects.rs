@@ -2,12 +2,12 @@
 
 use ottla_cli_base::consequences::{Consequence, Loss, of_unclean_election, survey};
 use ottla_client::{Client, Topics};
-use ottla_config::broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT;
-use ottla_config::topic_keys::{CLEANUP_POLICY, UNCLEAN_LEADER_ELECTION_ENABLE};
+use ottla_config::keys::broker_keys::DELETE_TOPIC_RETENTION_FREE_PERCENT;
+use ottla_config::keys::topic_keys::{CLEANUP_POLICY, UNCLEAN_LEADER_ELECTION_ENABLE};
 use ottla_telemetry::listing::listed;
 
 use super::{Edit, Level, Operation, concerned};
-use crate::log_dirs;
+use crate::queries::log_dirs;
 use crate::topic::{is_internal, restorable};
 
 pub(super) async fn of(

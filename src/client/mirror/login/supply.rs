@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use ottla_config::Secret;
-use ottla_config::sasl::ClientCredentials;
+use ottla_config::security::sasl::ClientCredentials;
 use ottla_security::allowlist::Allowlist;
 
 use super::{Stored, Token, Value};

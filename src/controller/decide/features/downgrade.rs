@@ -3,7 +3,8 @@
 
 use ottla_config::cordon::CORDONED_LOG_DIRS;
 use ottla_config::registry::{self, is_topic_setting};
-use ottla_config::{acl_groups, agreement, healing, http_produce, share};
+use ottla_config::security::acl_groups;
+use ottla_config::{agreement, healing, http_produce, share};
 use ottla_metadata::feature::{Feature, Usage};
 use ottla_metadata::image::Assignments;
 use ottla_metadata::record::Record;

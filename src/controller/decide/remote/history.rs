@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_config::topic_keys;
+use ottla_config::keys::topic_keys;
 use ottla_metadata::record::Record;
 use ottla_metadata::remote::{GENERATION_MARGIN, RemoteStore, Stamp, StoreHistory, TIERING};
 use ottla_metadata::{ConfigResource, MetadataImage, PartitionIndex, TopicId};

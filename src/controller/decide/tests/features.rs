@@ -1,6 +1,6 @@
 //! Tests the initial feature level, upgrades and downgrades.
 
-use ottla_config::group_keys::GroupConfigError;
+use ottla_config::keys::group_keys::GroupConfigError;
 use ottla_metadata::record::{FEATURE, FEATURE_MAX};
 use ottla_metadata::snapshot;
 

@@ -9,7 +9,7 @@ use ottla_metadata::record::{FEATURE, FEATURE_MAX};
 
 use super::*;
 use crate::create::new_mirror;
-use crate::promote::verdicts::tests::{following, promotion};
+use crate::failover::promote::verdicts::tests::{following, promotion};
 
 fn position(version: u64) -> SourcePosition {
     SourcePosition {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::broker::Broker;
-use crate::broker::metrics::RequestKind;
+use crate::broker::request::metrics::RequestKind;
 use crate::metadata::{MetadataDelta, MetadataImage, is_internal};
 use crate::monitor::activity::size_with_remote_log;
 use crate::monitor::chronicle::{Reader, Sample, Values};

@@ -9,8 +9,9 @@ use ottla_storage::LogId;
 
 use super::records::{KafkaMetadata, TOPIC_RESOURCE};
 use crate::config::cordon::CORDONED_LOG_DIRS;
+use crate::config::keys::{broker_keys, topic_keys};
 use crate::config::layers::MIN_INSYNC_REPLICAS;
-use crate::config::{NodeConfig, TopicConfig, broker_keys, registry, topic_keys};
+use crate::config::{NodeConfig, TopicConfig, registry};
 use crate::controller::command::{
     AlterConfigs, AlterResource, ConfigChange, ConfigOp, NamedResource,
 };

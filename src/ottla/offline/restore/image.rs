@@ -10,7 +10,8 @@ use anyhow::{Context as _, Result};
 use ottla_platform::collect::CollectTree as _;
 use ottla_remote::backup::Backup;
 
-use crate::config::{Layers, StaticConfig, agreement, broker_keys};
+use crate::config::keys::broker_keys;
+use crate::config::{Layers, StaticConfig, agreement};
 use crate::metadata::feature::Feature;
 use crate::metadata::image::{COUNTER_MARGIN, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
 use crate::metadata::mirror::PRODUCER_ID_MARGIN;

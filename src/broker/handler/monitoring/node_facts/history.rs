@@ -9,9 +9,9 @@ use ottla_telemetry::problems::Problem;
 use ottla_wire::error_code::ErrorCode;
 
 use super::problems::{affected_resources, may_see_problem};
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
 use crate::handler::security::access_status::json_config_entry;
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
 
 pub(super) fn history_as_config_entries(
     cx: &Context,

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::Broker;
-use crate::context::Context;
+use crate::request::context::Context;
 
 /// A disk that hangs delays the connection's later requests by no more than this.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);

@@ -23,12 +23,12 @@ use ottla_wire::relay::RelayCall;
 use tokio::task::{spawn_blocking, spawn_local};
 use tokio::time::timeout;
 
-use crate::authorize::{Operation, Resource, authorize, permits};
-use crate::context::Context;
-use crate::dispatch::SIZE_PREFIX_BYTES;
+use crate::control::members;
 use crate::handler::security::access_status::json_config_entry;
-use crate::members;
 use crate::peers::CLIENT_ID;
+use crate::request::authorize::{Operation, Resource, authorize, permits};
+use crate::request::context::Context;
+use crate::request::dispatch::SIZE_PREFIX_BYTES;
 
 // Both timeouts are shorter than the time after which `ottla cluster health` reports a broker as
 // unreachable.

@@ -21,10 +21,10 @@ use ottla_wire::records::{ExternalRange, Records};
 
 use super::read::{FetchResults, PartitionRead};
 use super::{AdmittedFetch, PartitionToRead, SessionMode, lock_session_cache};
-use crate::context::Context;
 use crate::fetch_session::{Offsets, PartitionKey, TopicKey};
-use crate::partitions;
 use crate::reply::{FileSlice, Reply};
+use crate::request::context::Context;
+use crate::request::partitions;
 
 /// The first version that can give a new leader's address (KIP-951). As in Kafka, older versions do
 /// not name the leader either, because the client may not know how to reach it.

@@ -19,10 +19,10 @@ use ottla_wire::error_code::ErrorCode;
 use super::answer::{answer, refuse};
 use super::read::FetchResults;
 use super::{AdmittedFetch, serve_now, steps};
-use crate::authorize::has_authorizer;
-use crate::context::Context;
-use crate::purgatory::PurgatorySlot;
 use crate::reply::Reply;
+use crate::request::authorize::has_authorizer;
+use crate::request::context::Context;
+use crate::threads::purgatory::PurgatorySlot;
 
 /// A consumer's fetch that has no records yet waits up to this long for a log to open, even if its
 /// `max_wait` is shorter.

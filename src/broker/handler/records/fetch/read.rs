@@ -21,8 +21,8 @@ use ottla_wire::messages::fetch::EpochEndOffset;
 use super::{AdmittedFetch, Fetch, Follower, PartitionToRead};
 use crate::ToErrorCode as _;
 use crate::fetch_session::{Offsets, PartitionAnswer, PartitionAsk, Sent};
-use crate::partitions::{FollowerState, check_leader_epoch};
 use crate::remote::Remote;
+use crate::request::partitions::{FollowerState, check_leader_epoch};
 
 /// Users filter on the name of this logger, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ottla_broker::handler::fetch::read";

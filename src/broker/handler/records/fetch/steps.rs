@@ -11,8 +11,8 @@ use ottla_telemetry::clock;
 
 use super::AdmittedFetch;
 use super::read::{FetchResults, LogReadFn, read_partition};
-use crate::cold_reads::{self, DiskReadSnapshot};
-use crate::context::Context;
+use crate::request::context::Context;
+use crate::threads::cold_reads::{self, DiskReadSnapshot};
 
 /// The maximum number of partitions that a fetch reads before it lets the thread serve other
 /// connections.

@@ -12,10 +12,10 @@ use ottla_wire::error_code::ErrorCode;
 
 use super::throttled::Throttled;
 use super::{AdmittedFetch, Follower};
-use crate::authorize::{Operation, find_allowed_topic};
-use crate::context::Context;
 use crate::fetch_session::{PartitionAsk, PartitionKey, Place, TopicKey};
-use crate::partitions::{self, FollowerState, PartitionLookupError, TopicNameOrId};
+use crate::request::authorize::{Operation, find_allowed_topic};
+use crate::request::context::Context;
+use crate::request::partitions::{self, FollowerState, PartitionLookupError, TopicNameOrId};
 
 /// One partition that a fetch must read, with the results of its metadata lookup and access checks.
 #[derive(Clone, Debug)]

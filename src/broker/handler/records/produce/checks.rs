@@ -1,14 +1,14 @@
 //! Validates the batches of a produce request before they are submitted to their partitions.
 //!
 //! The connection's thread does a limited amount of validation, and leaves the rest to the broker's
-//! [thread pools](crate::thread_pool). Later requests on the connection wait for the validation to
+//! [thread pools](crate::threads::thread_pool). Later requests on the connection wait for the validation to
 //! finish, so batches keep their order.
 
 use bytes::{Bytes, BytesMut};
 use ottla_replica::request::{Holding, OrderGuard};
 use ottla_storage::validate::{Arrival, Check, Checked, Policy, ValidateError, check};
 
-use crate::thread_pool::{FIRST_ATTEMPT_BUDGET, WorkerPools};
+use crate::threads::thread_pool::{FIRST_ATTEMPT_BUDGET, WorkerPools};
 
 /// The batches of a request in their original order, and the progress of their validation.
 #[derive(Debug)]

@@ -18,9 +18,9 @@ use ottla_wire::messages::produce::{BatchIndexAndErrorMessage, PartitionProduceR
 
 use super::checks::RequestValidation;
 use super::{ResolvedRequest, partition_error_response};
-use crate::context::{Context, UnconfirmedBatch};
 use crate::registry::admission;
-use crate::thread_pool::FIRST_ATTEMPT_BUDGET;
+use crate::request::context::{Context, UnconfirmedBatch};
+use crate::threads::thread_pool::FIRST_ATTEMPT_BUDGET;
 
 /// Users filter on the name of this logger, so it does not follow the path of the module.
 const LOG_TARGET: &str = "ottla_broker::handler::produce::schemas";

@@ -28,12 +28,12 @@ use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
 use super::{PartitionBatch, ResolvedRequest};
-use crate::context::{Context, UnconfirmedBatch};
-use crate::purgatory::WakeCell;
+use crate::request::context::{Context, UnconfirmedBatch};
+use crate::request::wait::PendingResults;
+use crate::threads::purgatory::WakeCell;
 use crate::transactions::{
     TransactionIdentity, VerificationError, begin_verification, verify_with_coordinator,
 };
-use crate::wait::PendingResults;
 
 /// The first version whose producers understand `TRANSACTION_ABORTABLE`.
 const FIRST_VERSION_WITH_TRANSACTION_ABORTABLE: i16 = 11;

@@ -16,7 +16,7 @@ use ottla_wire::messages::offset_for_leader_epoch::{
 
 use super::produce::produce;
 use super::*;
-use crate::partitions::{self, TopicNameOrId, await_leader_view};
+use crate::request::partitions::{self, TopicNameOrId, await_leader_view};
 
 async fn list_offset(client: &Client, version: i16, timestamp: i64) -> (ErrorCode, i64, i32) {
     let request = ListOffsetsRequest {

@@ -12,7 +12,7 @@ use ottla_wire::messages::produce::{
 use ottla_wire::records::Records;
 
 use super::*;
-use crate::partitions;
+use crate::request::partitions;
 
 /// A request with one batch for partition 0 of a topic.
 pub(super) fn request<'a>(

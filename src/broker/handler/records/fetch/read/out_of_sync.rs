@@ -9,7 +9,7 @@ use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::fetch::EpochEndOffset;
 
 use super::PartitionRead;
-use crate::partitions::FollowerState;
+use crate::request::partitions::FollowerState;
 
 /// Turns the result of an ordinary read into the answer of a follower in this `state`. `fallback`
 /// is the leader, if the consumer can be redirected.
