@@ -15,6 +15,7 @@
 //! They install no signal handler and no `tracing` subscriber, and take no settings from the
 //! environment.
 
+#[doc(hidden)]
 pub mod port;
 
 use std::fs::{self, DirBuilder};

@@ -1,9 +1,14 @@
 //! `ottla::testing`, as the tests of other projects use it.
 
-use std::fs;
-use std::net::TcpStream;
+#[rustfmt::skip]
+#[expect(unused_variables, reason = "the example leaves the clients to its reader")]
+mod example;
 
-use ottla::testing::{Cluster, Error};
+use std::fs;
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+
+use ottla::testing::{Builder, Cluster, Error};
 use rustix::process::Signal;
 
 use crate::lab::run::run_against;
@@ -11,6 +16,38 @@ use crate::lab::{in_own_process, until_answer};
 
 fn run(cluster: &Cluster, line: &str, input: &str) -> String {
     run_against(&cluster.bootstrap(), line, input).succeeded()
+}
+
+#[test]
+fn the_example_that_runs_here_is_the_manuals() {
+    let page = include_str!("../../docs/your-tests.md");
+    let (_, rest) = page.split_once("```rust\n").unwrap();
+    let (shown, _) = rest.split_once("```").unwrap();
+    let (_, compiled) = include_str!("testing/example.rs")
+        .split_once("\n\n")
+        .unwrap();
+    assert_eq!(compiled, shown);
+}
+
+/// These are the only Rust items that users' programs may rely on, so their signatures must stay.
+#[test]
+fn every_item_that_the_manual_names_keeps_its_signature() -> Result<(), Error> {
+    let builder: Builder = Cluster::builder().nodes(2).config("num.partitions", "6");
+    let mut cluster: Cluster = builder.start()?;
+    let addresses: [Option<SocketAddr>; 3] = [1, 2, 3].map(|id: i32| cluster.address(id));
+    let [Some(first), Some(second), None] = addresses else {
+        panic!("{addresses:?}");
+    };
+    let bootstrap: String = cluster.bootstrap();
+    assert_eq!(bootstrap, format!("{first},{second}"));
+    let () = cluster.stop_node(2)?;
+    let () = cluster.start_node(2)?;
+    assert_eq!(cluster.address(2), Some(second));
+
+    let single: Cluster = Cluster::start()?;
+    let directory: &Path = single.directory();
+    assert!(directory.is_dir());
+    Ok(())
 }
 
 #[tokio::test]
