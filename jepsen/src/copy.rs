@@ -26,22 +26,22 @@ use crate::transactions::{self, Account};
 const ORIGIN_END: i64 = 100_000_000;
 
 /// The value of the source record that a value stems from.
-pub fn origin(value: Value) -> Value {
+pub(crate) fn origin(value: Value) -> Value {
     Value(value.0 % ORIGIN_END)
 }
 
 /// The value for a copy of `original`; `unused` is a value that nobody else has.
-pub fn copy_of(original: Value, unused: Value) -> Value {
+pub(crate) fn copy_of(original: Value, unused: Value) -> Value {
     Value(unused.0 * ORIGIN_END + origin(original).0)
 }
 
 /// The keys of the source, then those that each level writes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Levels(pub Vec<Vec<Key>>);
+pub(crate) struct Levels(pub Vec<Vec<Key>>);
 
 impl Levels {
     /// The levels that a history names, or `None` if it belongs to another workload.
-    pub fn of(history: &History) -> Option<Self> {
+    pub(crate) fn of(history: &History) -> Option<Self> {
         let mut attempts = history.attempts().iter();
         let levels = attempts.find_map(|attempt| match &attempt.action {
             Action::Other(name, levels) if name.as_str() == LEVELS => Some(levels),
@@ -59,7 +59,7 @@ impl Levels {
     }
 
     /// The operation that names them.
-    pub fn action(&self) -> Action {
+    pub(crate) fn action(&self) -> Action {
         let level = |keys: &Vec<Key>| Datum::of_naturals(keys.iter().map(|key| key.0));
         Action::Other(
             Name::literal(LEVELS),
@@ -69,7 +69,7 @@ impl Levels {
 }
 
 /// Judges a history.
-pub fn check(history: &History) -> Verdict {
+pub(crate) fn check(history: &History) -> Verdict {
     let levels = Levels::of(history).map_or_default(|levels| levels.0);
     let verdict = log::check_with(history, Rules::default(), |facts| {
         let mut found = transactions::find(facts, history);

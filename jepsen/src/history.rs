@@ -21,7 +21,8 @@ mod json;
 #[cfg(test)]
 mod tests;
 
-pub use attempt::{Attempt, BEGIN, DisorderError, END, History, HistoryBuilder, Moment, Outcome};
+pub(crate) use attempt::{Attempt, BEGIN, END, Moment, Outcome};
+pub use attempt::{DisorderError, History, HistoryBuilder};
 pub use codec::Problem;
 pub use datum::{Datum, Name};
 pub use edn::SyntaxError;

@@ -2,7 +2,7 @@
 //!
 //! The public items of this crate exist for ottla's own tests and for the `ottla-fault` binary.
 
-pub mod copy;
+mod copy;
 mod decisions;
 pub mod fault;
 mod frames;
@@ -10,13 +10,13 @@ pub mod history;
 pub mod load;
 pub mod log;
 pub mod lossy;
-pub mod proxy;
+mod proxy;
 mod queue;
 pub mod relay;
 pub mod sim;
 mod table;
-pub mod transactions;
-pub mod txn;
+mod transactions;
+mod txn;
 
 pub use ottla::testing::port;
 pub use ottla_sim_disk::{self as disk, rng};

@@ -38,7 +38,7 @@ mod tree;
 mod write_back;
 
 use faults::Faults;
-pub use faults::{HANGS_AT, NO_SPACE};
+pub(crate) use faults::{HANGS_AT, NO_SPACE};
 use ranges::Ranges;
 use tree::{InodeId, Tree};
 use write_back::WriteBack;
@@ -75,7 +75,7 @@ struct State {
 
 /// An open file of the disk.
 #[derive(Debug)]
-pub struct LossyFile {
+pub(crate) struct LossyFile {
     live: fs::File,
     /// Where the synced bytes are; `None` for a lock, which has none.
     durable: Option<Durable>,

@@ -38,7 +38,7 @@ const LOOK_COUNT_MAX: usize = 5;
 
 /// A proxy's listener in front of one of a node's ports.
 #[derive(Debug)]
-pub struct Door {
+pub(crate) struct Door {
     /// The node behind the proxy.
     pub node: i32,
     /// Where others reach it.
@@ -59,7 +59,7 @@ struct Ends {
 
 /// All proxies of a run. Dropping this stops them.
 #[derive(Debug)]
-pub struct Proxies {
+pub(crate) struct Proxies {
     cut: watch::Sender<BTreeSet<Link>>,
     processes: Processes,
     stop: Option<oneshot::Sender<()>>,
@@ -71,7 +71,7 @@ impl Proxies {
     ///
     /// # Errors
     /// The process has run out of file descriptors or threads.
-    pub fn start(doors: Vec<Door>) -> Result<Self> {
+    pub(crate) fn start(doors: Vec<Door>) -> Result<Self> {
         let (cut, cuts) = watch::channel(BTreeSet::new());
         let (stop, stopped) = oneshot::channel();
         let processes = Processes::default();
@@ -104,31 +104,31 @@ impl Proxies {
 
     /// Must be called before a node's process starts. Until its process id is known, its
     /// connections would be mistaken for a client's, so all new connections wait meanwhile.
-    pub fn starting(&self) -> Starting<'_> {
+    pub(crate) fn starting(&self) -> Starting<'_> {
         Starting(known(&self.processes))
     }
 
     /// Blocks the traffic from `from` to `to`. In `doors`, `true` selects the doors with records,
     /// and `false` the others.
-    pub fn cut(&self, from: i32, to: i32, doors: &[bool]) {
+    pub(crate) fn cut(&self, from: i32, to: i32, doors: &[bool]) {
         self.cut.send_modify(|cut| {
             cut.extend(doors.iter().map(|has_records| (from, to, *has_records)));
         });
     }
 
     /// Ends all cuts.
-    pub fn heal(&self) {
+    pub(crate) fn heal(&self) {
         self.cut.send_modify(BTreeSet::clear);
     }
 }
 
 /// Holds back new connections while a node's process is starting.
 #[derive(Debug)]
-pub struct Starting<'a>(MutexGuard<'a, BTreeMap<i32, u32>>);
+pub(crate) struct Starting<'a>(MutexGuard<'a, BTreeMap<i32, u32>>);
 
 impl Starting<'_> {
     /// Records the node's new process id.
-    pub fn runs(mut self, node: i32, process: u32) {
+    pub(crate) fn runs(mut self, node: i32, process: u32) {
         self.0.insert(node, process);
     }
 }

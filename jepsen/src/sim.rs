@@ -62,7 +62,7 @@ pub mod transactions;
 mod unfinished;
 mod world;
 
-pub use count::Counts;
+pub(crate) use count::Counts;
 pub use run::{Options, Report};
 
 /// Runs histories.

@@ -18,8 +18,8 @@ pub(crate) mod tests;
 
 use std::collections::BTreeMap;
 
-pub use account::{Account, Consumed, Disturbance, End, TransactionVersion};
-pub use stable::Look;
+pub(crate) use account::{Account, Consumed, Disturbance, End, TransactionVersion};
+pub(crate) use stable::Look;
 
 use crate::history::{Attempt, History, Outcome};
 use crate::log::facts::{Facts, ValueFacts};
@@ -37,14 +37,14 @@ const ABANDONED: &str = "abandoned transactions";
 const UNCLEAR: &str = "unclear commits";
 
 /// Judges a history.
-pub fn check(history: &History) -> Verdict {
+pub(crate) fn check(history: &History) -> Verdict {
     let verdict = log::check_with(history, Rules::default(), |facts| find(facts, history));
     let wanted = [COMMITS, ABORTS, FENCINGS, TIMEOUTS];
     verdict.lacking(first_missing(history, wanted.as_flattened()))
 }
 
 /// Counts how the history's transactions ended. Only those that wrote something are counted.
-pub fn events(history: &History) -> BTreeMap<&'static str, u64> {
+pub(crate) fn events(history: &History) -> BTreeMap<&'static str, u64> {
     let mut events = BTreeMap::new();
     for event in history.attempts().iter().filter_map(event) {
         *events.entry(event).or_default() += 1;

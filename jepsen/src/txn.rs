@@ -8,9 +8,9 @@
 //! - An error code that no fault explains is a problem of the run.
 
 mod client;
-pub mod copy;
+pub(crate) mod copy;
 mod member;
-pub mod mix;
+pub(crate) mod mix;
 mod process;
 mod producer;
 mod records;
@@ -25,7 +25,7 @@ use crate::history::{Action, Index, Key, Kind, Note, Offset, Value};
 
 /// Settings of the brokers that the clients count on: short sessions, and few partitions for
 /// coordinators.
-pub const CONFIG: [&str; 9] = [
+pub(crate) const CONFIG: [&str; 9] = [
     "transaction.state.log.num.partitions=6",
     "offsets.topic.num.partitions=6",
     "group.initial.rebalance.delay.ms=0",
@@ -38,10 +38,10 @@ pub const CONFIG: [&str; 9] = [
 ];
 
 /// A client found the coordinator of its transactional id on another node than before.
-pub const COORDINATOR_MOVE: &str = "moves of a transaction coordinator";
+pub(crate) const COORDINATOR_MOVE: &str = "moves of a transaction coordinator";
 
 /// The interface through which clients use their run. All clients run on one thread.
-pub trait Run: Debug {
+pub(crate) trait Run: Debug {
     /// The topic whose partitions are the keys.
     fn topic(&self) -> (&'static str, Uuid);
     /// A key's leader and leader epoch, as far as they are known.
@@ -72,7 +72,7 @@ pub trait Run: Debug {
 
 /// The place of a client among all threads of a run.
 #[derive(Clone, Copy, Debug)]
-pub struct Thread {
+pub(crate) struct Thread {
     /// Its number, and that of its first process.
     pub number: u64,
     /// The number of threads, which is also the difference between its successive process numbers.

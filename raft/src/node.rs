@@ -495,7 +495,7 @@ impl Raft {
     /// # Errors
     ///
     /// See [`MembershipError`].
-    pub async fn set_address(
+    pub(crate) async fn set_address(
         &self,
         node: NodeId,
         address: String,
@@ -532,7 +532,7 @@ impl Raft {
     /// # Errors
     ///
     /// See [`MembershipError`].
-    pub async fn remove_learner(&self, node: NodeId) -> Result<LogIndex, MembershipError> {
+    pub(crate) async fn remove_learner(&self, node: NodeId) -> Result<LogIndex, MembershipError> {
         let removed = BTreeSet::from([node]);
         self.propose_membership(ChangeMembers::RemoveNodes(removed), false)
             .await

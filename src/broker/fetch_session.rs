@@ -41,7 +41,8 @@ use ottla_telemetry::holdings::{Hold, Holder, Kind, Size};
 
 pub(crate) use last_fetch::{LastFetchCache, LastFetchCacheBudget};
 pub use ottla_replica::grant::Grant;
-pub use partitions::{Offsets, Partitions, Place, Viewpoint};
+pub(crate) use partitions::Offsets;
+pub use partitions::{Partitions, Place, Viewpoint};
 use queue::FetchQueue;
 
 /// When the cache is full, a new fetch session may evict an existing session in three cases:
@@ -212,7 +213,7 @@ pub struct Session {
 impl Session {
     /// Whether the session was closed or evicted. Its last fetch is still answered, but without
     /// waiting for records.
-    pub fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.is_closed
     }
 
@@ -435,18 +436,9 @@ impl SessionCache {
     ///
     /// `candidate` supplies session ids to try. It must return random numbers, so that clients
     /// cannot guess the ids of other sessions.
+    ///
+    /// The session's memory is charged to `holder`.
     pub fn create(
-        &mut self,
-        now: MonoMillis,
-        ask: &SessionAsk,
-        visit: &Visit,
-        candidate: impl FnMut() -> u32,
-    ) -> i32 {
-        self.create_within_client_memory_limit(None, now, ask, visit, candidate)
-    }
-
-    /// Like [`SessionCache::create`], but also charges the session's memory to `holder`.
-    pub(crate) fn create_within_client_memory_limit(
         &mut self,
         holder: Option<&Holder>,
         now: MonoMillis,

@@ -58,7 +58,7 @@ use client_metrics::ClientMetrics;
 use fetch_session::{LastFetchCacheBudget, SessionCache};
 use peers::Peers;
 
-pub use self::request::error_code::ToErrorCode;
+pub(crate) use self::request::error_code::ToErrorCode;
 pub use ottla_net::reply;
 
 /// The most fetches that can wait in the purgatory at once.

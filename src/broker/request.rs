@@ -3,7 +3,7 @@
 pub(crate) mod admin_error;
 pub mod apis;
 pub(crate) mod audit;
-pub mod authorize;
+pub(crate) mod authorize;
 pub mod context;
 pub mod dispatch;
 pub(crate) mod error_code;

@@ -92,7 +92,7 @@ pub fn record(consequences: impl IntoIterator<Item = Consequence>) {
     with_recorded(|recorded| recorded.extend(consequences));
 }
 
-pub fn take_recorded() -> Vec<Consequence> {
+pub(crate) fn take_recorded() -> Vec<Consequence> {
     with_recorded(std::mem::take)
 }
 

@@ -35,7 +35,7 @@ use crate::login::SavedLogin;
 use crate::profile::{self, Profile};
 use crate::say;
 
-pub const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
+pub(crate) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 const HEADING: &str = "Encryption and login";
 const USER: &str = "OTTLA_USER";
@@ -101,12 +101,12 @@ pub struct Credentials {
     resolved: OnceLock<Arc<Security>>,
 }
 
-pub fn mechanism(name: &str) -> Result<Mechanism, &'static str> {
+pub(crate) fn mechanism(name: &str) -> Result<Mechanism, &'static str> {
     Mechanism::parse(name).ok_or("expected SCRAM-SHA-512, SCRAM-SHA-256, PLAIN or OAUTHBEARER")
 }
 
 /// Parses an address. Like Kafka's clients, it ignores a listener name in front of the address.
-pub fn address(text: &str) -> Result<HostPort, String> {
+pub(crate) fn address(text: &str) -> Result<HostPort, String> {
     text.rsplit("://").next().unwrap_or(text).parse()
 }
 
@@ -138,7 +138,10 @@ pub fn bootstrap_servers(path: &Path) -> Result<Vec<HostPort>> {
 }
 
 /// The wanted settings of a properties file, with their placeholders resolved.
-pub fn properties(path: &Path, is_wanted: fn(&str) -> bool) -> Result<BTreeMap<String, String>> {
+pub(crate) fn properties(
+    path: &Path,
+    is_wanted: fn(&str) -> bool,
+) -> Result<BTreeMap<String, String>> {
     properties_leaving(path, is_wanted, &mut |_| false)
 }
 
@@ -253,7 +256,7 @@ impl Credentials {
     }
 
     /// The settings of `--command-config`, apart from the brokers.
-    pub fn properties(&self) -> Result<BTreeMap<String, String>> {
+    pub(crate) fn properties(&self) -> Result<BTreeMap<String, String>> {
         match &self.command_config {
             Some(path) => properties(path, |key| key != BOOTSTRAP_SERVERS),
             None => Ok(BTreeMap::new()),

@@ -81,7 +81,7 @@ pub fn with_outside_registry(
     OUTSIDE_REGISTRY.scope(url, command)
 }
 
-pub fn outside_registry() -> Option<String> {
+pub(crate) fn outside_registry() -> Option<String> {
     OUTSIDE_REGISTRY.try_with(Clone::clone).ok()?
 }
 
@@ -91,7 +91,7 @@ pub fn is_inside_node() -> bool {
 
 /// Returns the relay to the brokers. Like the functions below, it returns `None` if the command is
 /// not embedded.
-pub fn relay() -> Option<Arc<dyn Relay>> {
+pub(crate) fn relay() -> Option<Arc<dyn Relay>> {
     SURROUNDINGS.try_with(|it| it.relay.clone()).ok()
 }
 
@@ -100,12 +100,12 @@ pub fn input() -> Option<Vec<u8>> {
     SURROUNDINGS.try_with(|it| it.input.clone()).ok()
 }
 
-pub fn consequences() -> Option<Rc<RefCell<Vec<Consequence>>>> {
+pub(crate) fn consequences() -> Option<Rc<RefCell<Vec<Consequence>>>> {
     SURROUNDINGS.try_with(|it| it.consequences.clone()).ok()
 }
 
 /// Captures a report instead of writing it to the standard output.
-pub fn print(report: &impl serde::Serialize) -> Option<serde_json::Result<()>> {
+pub(crate) fn print(report: &impl serde::Serialize) -> Option<serde_json::Result<()>> {
     let keep = |it: &Rc<Surroundings>| {
         serde_json::to_vec(report).map(|json| it.outcome.borrow_mut().report = json)
     };
@@ -118,7 +118,7 @@ pub fn note(record: impl FnOnce(&mut Facts)) {
 }
 
 /// Captures a message instead of writing it to the standard error.
-pub fn say(message: &str) -> Option<()> {
+pub(crate) fn say(message: &str) -> Option<()> {
     let keep = |it: &Rc<Surroundings>| {
         let messages = &mut it.outcome.borrow_mut().messages;
         if messages.len() < MESSAGES_MAX {

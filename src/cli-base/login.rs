@@ -19,10 +19,11 @@ use ottla_security::provider::challenge_of;
 use ottla_security::{nonce, principal};
 
 use self::browser::{NoCode, Receiver};
-use self::console::{CallError, Grant, Listener, Responsive, find_responsive};
+pub use self::console::{CallError, Responsive};
 pub use self::console::{Console, ConsoleUrl, Trust};
+use self::console::{Grant, Listener, find_responsive};
 use self::known::Known;
-pub use self::saved::SavedLogin;
+pub(crate) use self::saved::SavedLogin;
 use ottla_client::message;
 
 use crate::dry_run::DryRun;

@@ -13,7 +13,7 @@ use ottla_config::Secret;
 use ottla_security::files::read_secret;
 
 use self::flags::Flags;
-use self::show::Format;
+pub use self::show::Format;
 use crate::credentials::{DEFAULT_BOOTSTRAP, prompt};
 use crate::dry_run::DryRun;
 use crate::output::{OutputFormat, Stdout, classify};
@@ -23,7 +23,7 @@ pub use self::store::{LoginFiles, Profile, Store, expand_home};
 pub use self::text::{FLAGS, LOGIN};
 
 /// The variable that selects a profile in place of the current one.
-pub const VARIABLE: &str = "OTTLA_PROFILE";
+pub(crate) const VARIABLE: &str = "OTTLA_PROFILE";
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
@@ -162,7 +162,7 @@ pub fn run(command: Command) -> Result<()> {
 }
 
 /// The profile that the variable names, or else the current one.
-pub fn selected(store: &Store) -> Result<Option<String>> {
+pub(crate) fn selected(store: &Store) -> Result<Option<String>> {
     match std::env::var(VARIABLE) {
         Ok(name) => Ok(Some(name).filter(|name| !name.is_empty())),
         Err(_) => store.current(),
@@ -234,7 +234,7 @@ fn changed(mut text: String, settings: Vec<(&str, String)>) -> Result<String> {
 }
 
 /// Applies the settings to a profile, which is created if it is missing.
-pub fn change(store: &Store, name: &str, settings: Vec<(&str, String)>) -> Result<Profile> {
+pub(crate) fn change(store: &Store, name: &str, settings: Vec<(&str, String)>) -> Result<Profile> {
     let exists = store.file(name)?.exists();
     let text = if exists {
         store.text(name)?
@@ -269,7 +269,7 @@ fn read_password(user: &str) -> Result<Secret> {
     Ok(password)
 }
 
-pub fn select(store: &Store, name: &str) -> Result<()> {
+pub(crate) fn select(store: &Store, name: &str) -> Result<()> {
     let profile = store.load(name)?;
     store.select(Some(name))?;
     let brokers = profile.get("bootstrap").map(|list| format!(" ({list})"));

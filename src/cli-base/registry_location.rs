@@ -44,7 +44,7 @@ pub struct Location {
 }
 
 /// Checks a URL of a flag or a profile, neither of which may hold a secret.
-pub fn check_url(list: &str) -> Result<()> {
+pub(crate) fn check_url(list: &str) -> Result<()> {
     ensure!(
         urls(list)?.iter().all(|url| url.password().is_none()),
         "others could read a password in the registry's URL: give --registry-user and --registry-password-file instead"

@@ -32,7 +32,7 @@ use self::position::StartAt;
 use self::printer::{Printer, Style};
 use self::range::Range;
 use self::reader::Reader;
-pub use self::records::keys_in;
+pub(crate) use self::records::keys_in;
 use ottla_cli_base::output::OutputFormat;
 use ottla_cli_base::selection::{Internal, matching, partitions};
 use ottla_cli_base::{Connect, say};
@@ -191,7 +191,7 @@ pub async fn run(mut options: Options) -> Result<()> {
 
 /// Which records of a topic another command wants.
 #[derive(Clone, Copy, Debug)]
-pub enum Extent {
+pub(crate) enum Extent {
     /// The records that the topic holds now.
     Stored,
     /// The records that are written from now on.
@@ -199,7 +199,7 @@ pub enum Extent {
 }
 
 /// A reader of all partitions of a topic.
-pub async fn open(mut client: Client, topic: &str, extent: Extent) -> Result<Reader> {
+pub(crate) async fn open(mut client: Client, topic: &str, extent: Extent) -> Result<Reader> {
     let topics = Topics::Named {
         names: &[topic.to_owned()],
         may_create: false,

@@ -11,7 +11,7 @@ mod partitioner;
 mod progress;
 mod queue;
 mod report;
-pub mod sampling;
+pub(crate) mod sampling;
 mod schemas;
 mod sender;
 mod start;
@@ -30,11 +30,11 @@ use self::decoder::{Decoding, Format};
 use self::input::{Ends, Parsing};
 use self::json::Header;
 use self::lines::{Lines, Placement};
-pub use self::partitioner::{Partitioner, crc32_partition};
+pub(crate) use self::partitioner::{Partitioner, crc32_partition};
 use self::progress::Progress;
-pub use self::queue::Shape;
+pub(crate) use self::queue::Shape;
 use self::schemas::Schemas;
-pub use self::sender::{Sender, Sending, Source};
+pub(crate) use self::sender::{Sender, Sending, Source};
 use ottla_cli_base::dry_run::DryRun;
 use ottla_cli_base::output::{OutputFormat, print};
 use ottla_cli_base::value::{Bytes, duration, escaped_bytes, size};
@@ -123,7 +123,7 @@ pub struct Options {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Acks {
+pub(crate) enum Acks {
     #[value(name = "0")]
     None,
     #[value(name = "1")]
@@ -133,7 +133,7 @@ pub enum Acks {
 }
 
 impl Acks {
-    pub fn code(self) -> i16 {
+    pub(crate) fn code(self) -> i16 {
         match self {
             Self::None => 0,
             Self::Leader => 1,
@@ -143,7 +143,7 @@ impl Acks {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Codec {
+pub(crate) enum Codec {
     None,
     Gzip,
     Snappy,

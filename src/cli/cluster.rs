@@ -9,7 +9,7 @@ mod health;
 mod history;
 pub(super) mod init;
 mod read_only;
-pub mod restore;
+pub(crate) mod restore;
 mod status;
 mod survival;
 pub(crate) mod upgrade;

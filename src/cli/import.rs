@@ -6,9 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, bail};
 use ottla_cli_base::output::print_with;
-pub use ottla_client::offline::import::{
-    Finding, ImportReport, ImportRequest, ImportedTopic, Progress,
-};
+pub(crate) use ottla_client::offline::import::{ImportReport, ImportRequest, Progress};
 
 use ottla_cli_base::output::OutputFormat;
 use ottla_cli_base::say;

@@ -24,7 +24,7 @@ mod effects;
 mod group;
 mod habits;
 mod help;
-pub mod import;
+mod import;
 mod line;
 mod log;
 mod mirror;
@@ -57,9 +57,9 @@ use self::acl::Denied;
 use self::cluster::Unhealthy;
 use self::line::Line;
 
-pub use self::cluster::restore;
+use self::cluster::restore;
 pub use self::console::run_embedded;
-pub use self::quorum::recover as recovery;
+use self::quorum::recover as recovery;
 pub use ottla_cli_base::embedded::{Facts, Outcome, with_outside_registry};
 
 /// The exit code for an unhealthy cluster. It is the same as rpk's.

@@ -2,7 +2,7 @@
 //! member.
 
 mod change;
-pub mod recover;
+pub(crate) mod recover;
 
 use std::io::{self, Write};
 use std::time::Duration;

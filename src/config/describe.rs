@@ -45,7 +45,7 @@ pub struct Synonym {
 }
 
 /// Describes every topic config, sorted by name.
-pub fn topic_entries(layers: &Layers<'_>, replication_factor: usize) -> Vec<ConfigEntry> {
+pub(crate) fn topic_entries(layers: &Layers<'_>, replication_factor: usize) -> Vec<ConfigEntry> {
     let entry = |entry: &topic_keys::TopicKey| {
         let (mut value, source) = layers.topic_value(entry);
         if entry.key.name == topic_keys::MIN_INSYNC_REPLICAS.key.name {

@@ -61,7 +61,7 @@ impl ConfigSource {
 
 /// A setting's value in one layer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub(crate) struct Found {
     /// The key under which the layer has the value.
     pub name: String,
     /// The value, in that key's unit.
@@ -108,7 +108,7 @@ impl<'a> Layers<'a> {
 
     /// A topic key's values in all layers, in order of precedence. Below the topic's layer, each
     /// value is in the unit of its broker key.
-    pub fn topic_answers(&self, key: &TopicKey) -> Vec<Found> {
+    pub(crate) fn topic_answers(&self, key: &TopicKey) -> Vec<Found> {
         let own = self
             .topic
             .and_then(|values| found(values, key.key.name, ConfigSource::Topic));
@@ -117,7 +117,7 @@ impl<'a> Layers<'a> {
     }
 
     /// A broker key's values in all layers, in order of precedence.
-    pub fn broker_answers(&self, key: &ConfigKey) -> Vec<Found> {
+    pub(crate) fn broker_answers(&self, key: &ConfigKey) -> Vec<Found> {
         self.below_topic(std::iter::once(key.name))
     }
 

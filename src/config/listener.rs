@@ -101,7 +101,7 @@ impl fmt::Display for Peer {
 
 impl Listener {
     /// Whether the listener binds to all addresses. Such a host cannot be advertised.
-    pub fn is_wildcard(&self) -> bool {
+    pub(crate) fn is_wildcard(&self) -> bool {
         is_wildcard(&self.host)
     }
 }

@@ -311,7 +311,7 @@ impl StaticConfig {
     }
 
     /// The given keys that have no effect, by name.
-    pub fn unused(&self) -> impl Iterator<Item = (&str, &Origin)> {
+    pub(crate) fn unused(&self) -> impl Iterator<Item = (&str, &Origin)> {
         self.iter()
             .filter(|(key, _)| {
                 !providers::is_own_key(key)
@@ -321,12 +321,12 @@ impl StaticConfig {
     }
 
     /// The configuration file, if one was given and nothing is set in it.
-    pub fn empty_file(&self) -> Option<&Path> {
+    pub(crate) fn empty_file(&self) -> Option<&Path> {
         self.empty_file.as_deref()
     }
 
     /// Variables that were probably meant to be keys, each with the key that it resembles.
-    pub fn misspelt(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn misspelt(&self) -> impl Iterator<Item = (&str, &str)> {
         let misspelt = self.misspelt.iter();
         misspelt.map(|(name, key)| (name.as_str(), key.as_str()))
     }

@@ -130,7 +130,7 @@ pub enum Command {
 impl Command {
     /// Whether this command takes priority over admin requests, because the cluster's availability
     /// depends on it.
-    pub const fn is_urgent(&self) -> bool {
+    pub(crate) const fn is_urgent(&self) -> bool {
         match self {
             Self::RegisterBroker(_)
             | Self::ChangeBroker(_)
@@ -970,7 +970,7 @@ pub enum AllocateError {
 
 impl AlterConfigs {
     /// Whether the request names a broker resource.
-    pub fn is_about_brokers(&self) -> bool {
+    pub(crate) fn is_about_brokers(&self) -> bool {
         let is_broker = |one: &AlterResource| matches!(one.resource, NamedResource::Broker(_));
         self.resources.iter().any(is_broker)
     }
@@ -978,7 +978,7 @@ impl AlterConfigs {
 
 impl NewTopic {
     /// A topic with the cluster's default partition count, replication factor and configs.
-    pub fn with_defaults(name: &str) -> Self {
+    pub(crate) fn with_defaults(name: &str) -> Self {
         Self {
             name: name.to_owned(),
             partitions: -1,

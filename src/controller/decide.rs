@@ -58,12 +58,12 @@ use crate::command::{Command, Outcome};
 pub use draw::Draw;
 pub use features::update as update_features;
 pub use kept::expired as expired_deletions;
-pub use spread::{check_leaving, spreads_replicas};
+pub(crate) use spread::{check_leaving, spreads_replicas};
 pub use topics::check_name;
 
 /// The limit on the metadata records of one admin operation, such as creating topics. It bounds a
 /// request's memory use, but still allows a topic with 100 000 partitions.
-pub const OPERATION_RECORDS_MAX: usize = 1 << 17;
+pub(crate) const OPERATION_RECORDS_MAX: usize = 1 << 17;
 /// A large operation, such as fencing a broker, is committed in several steps. A step ends once it
 /// has this many metadata records.
 pub(crate) const RECORDS_PER_STEP_MAX: usize = 4_096;

@@ -40,7 +40,7 @@ use crate::machine::Applied;
 use crate::probe::Prober;
 use crate::{Command, Sessions};
 
-pub use quorum::{Leader, Quorum, QuorumError, QuorumView, RaftQuorum, RaftView};
+pub use quorum::{Leader, Quorum, QuorumError, QuorumView, RaftQuorum};
 
 use group::{DecidedGroup, Group};
 use large::{may_involve_many_partitions, run_blocking};
@@ -48,7 +48,7 @@ use watch::FailureDetector;
 
 /// The controller commits the records of several commands together, up to this estimated size in
 /// bytes. A single command may exceed it.
-pub const GROUP_SIZE_MAX: usize = 1 << 20;
+pub(crate) const GROUP_SIZE_MAX: usize = 1 << 20;
 /// The size limit of a Raft entry without [`Feature::LargeEntries`]. It is low because older
 /// releases must replicate an entry within one heartbeat interval.
 pub(crate) const LEGACY_ENTRY_SIZE_MAX: usize = GROUP_SIZE_MAX + (64 << 10);

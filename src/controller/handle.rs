@@ -76,7 +76,7 @@ fn upgrade_advice(entry_size_max: usize) -> &'static str {
 
 /// A queued command, with the channel for its answer.
 #[derive(Debug)]
-pub struct Request {
+pub(crate) struct Request {
     pub(super) command: Command,
     pub(super) answer: oneshot::Sender<Result<Outcome, ControllerError>>,
 }

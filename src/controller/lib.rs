@@ -30,7 +30,7 @@ pub mod testing;
 pub use command::{Command, Outcome};
 pub use decide::Settings;
 pub use decide::recovery::{ACTIVE_BROKER_REPORT_TIMEOUT, OFFLINE_BROKER_REPORT_TIMEOUT};
-pub use driver::{Driver, Quorum, QuorumError, QuorumView, RaftQuorum, RaftView};
+pub use driver::{Driver, Quorum, QuorumError, QuorumView, RaftQuorum};
 pub use handle::{ControllerError, ControllerHandle, queues};
 pub use inquiry::{Inquiry, PartitionKey};
 pub use machine::MetadataMachine;

@@ -110,7 +110,7 @@ impl Session {
 impl Sessions {
     /// Creates an empty set of sessions with the given session timeout. No partition waits for its
     /// last leader.
-    pub const fn new(timeout: Duration) -> Self {
+    pub(crate) const fn new(timeout: Duration) -> Self {
         Self {
             timeout,
             by_broker: BTreeMap::new(),
@@ -268,7 +268,7 @@ impl Sessions {
     }
 
     /// Renews the broker's session, and records the image version that the broker has applied.
-    pub fn touch(&mut self, now: MonoMillis, heartbeat: &Heartbeat) {
+    pub(crate) fn touch(&mut self, now: MonoMillis, heartbeat: &Heartbeat) {
         let Some(session) = self.renew(now, heartbeat.broker, heartbeat.epoch) else {
             return;
         };
@@ -309,7 +309,7 @@ impl Sessions {
     }
 
     /// When the registration's session expires unless it is renewed.
-    pub fn deadline(&self, broker: BrokerId, epoch: BrokerEpoch) -> Option<MonoMillis> {
+    pub(crate) fn deadline(&self, broker: BrokerId, epoch: BrokerEpoch) -> Option<MonoMillis> {
         self.find(broker, epoch).map(|session| session.deadline)
     }
 
@@ -330,7 +330,7 @@ impl Sessions {
 
     /// Whether the broker must be presumed alive, because it is unfenced and its session has not
     /// expired.
-    pub fn is_valid(&self, now: MonoMillis, broker: &BrokerImage) -> bool {
+    pub(crate) fn is_valid(&self, now: MonoMillis, broker: &BrokerImage) -> bool {
         let session = self.find(broker.id, broker.epoch);
         !broker.is_fenced && session.is_some_and(|session| session.deadline > now)
     }
@@ -395,14 +395,14 @@ impl Sessions {
 
     /// Whether the controller has decided to fence the broker because the broker's address refused
     /// a test connection. This becomes false again when the broker sends a heartbeat.
-    pub fn is_gone(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
+    pub(crate) fn is_gone(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
         let session = self.find(broker, epoch);
         session.is_some_and(|session| session.probe == FencingByProbeState::Done)
     }
 
     /// Whether `broker` can exit safely: every active broker has applied an image in which `broker`
     /// is shutting down and leads nothing.
-    pub fn is_departure_known(&self, image: &MetadataImage, broker: &BrokerImage) -> bool {
+    pub(crate) fn is_departure_known(&self, image: &MetadataImage, broker: &BrokerImage) -> bool {
         let session = self.find(broker.id, broker.epoch);
         let Some(since) = session.and_then(|session| session.stopping_since) else {
             return false;

@@ -22,7 +22,7 @@ pub mod groups;
 mod heap;
 pub(crate) mod kept;
 pub mod names;
-pub mod offsets;
+pub(crate) mod offsets;
 mod pace;
 pub mod readers;
 pub mod record;

@@ -105,7 +105,7 @@ impl Machine for GroupMachine {
                 batch::replay(batch, &mut |record| shard.replay_pending(producer, record))?;
             }
             _ => batch::replay(batch, &mut |record| {
-                shard.replay_with_timestamp(record, written_at);
+                shard.replay(record, written_at);
             })?,
         }
         self.update_stats_of_changed_groups();

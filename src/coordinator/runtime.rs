@@ -328,7 +328,7 @@ pub struct Answer<M: Machine>(Result<oneshot::Receiver<Result<M::Response, Unser
 impl<M: Machine> Answer<M> {
     /// A response that fails with `NotCoordinator`. Use it when no broker can serve the request, as
     /// when the internal topic is missing.
-    pub fn not_coordinator() -> Self {
+    pub(crate) fn not_coordinator() -> Self {
         Self(Err(Unserved::NotCoordinator))
     }
 

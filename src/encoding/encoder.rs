@@ -28,7 +28,7 @@ impl Encoder {
         }
     }
 
-    pub fn for_rest(id: i32, schema: Schema) -> Self {
+    pub(crate) fn for_rest(id: i32, schema: Schema) -> Self {
         Self {
             id,
             schema,

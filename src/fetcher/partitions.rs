@@ -442,7 +442,7 @@ impl Partitions {
     }
 
     /// Builds the next fetch.
-    pub fn ask(&mut self) -> Ask {
+    pub(crate) fn ask(&mut self) -> Ask {
         self.unconfirmed_bytes = 0;
         let mut ask = self.session.ask();
         // A partition that a full fetch omits and that has no timer is busy. It will be ready soon,
@@ -455,13 +455,13 @@ impl Partitions {
     }
 
     /// Whether a partition has a position that no fetch has reported yet.
-    pub fn has_new_position(&self) -> bool {
+    pub(crate) fn has_new_position(&self) -> bool {
         self.session.has_new_position()
     }
 
     /// Builds a fetch that makes the leader answer the pending fetch at once. Returns `None` if
     /// there is no session.
-    pub fn hurry(&self) -> Option<Ask> {
+    pub(crate) fn hurry(&self) -> Option<Ask> {
         self.session.hurry()
     }
 
@@ -473,7 +473,7 @@ impl Partitions {
 
     /// Starts processing an answer that has no top-level error. Call [`Partitions::hear`] for each
     /// of its partitions, and then [`Partitions::end_answer`].
-    pub fn begin_answer(&mut self, ask: &Ask, session_id: i32) {
+    pub(crate) fn begin_answer(&mut self, ask: &Ask, session_id: i32) {
         self.session.answered(ask, session_id);
         self.is_hurried = ask.purpose == Purpose::Hurry;
         self.omitted.append(&mut self.unaligned);

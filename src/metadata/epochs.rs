@@ -10,7 +10,7 @@ use crate::{PartitionImage, PartitionIndex, RecoveryState, TopicId, TopicImage};
 
 /// The number of epochs in an [`Era`]. An import, a restore or a quorum recovery makes leader
 /// epochs jump to a multiple of this number.
-pub const ERA_LENGTH: i32 = 1_000_000;
+pub(crate) const ERA_LENGTH: i32 = 1_000_000;
 /// How far a mirrored partition's leader epoch starts above the leader epoch in the source cluster.
 /// The gap keeps the two clusters' epochs apart if the source continues to hold elections after the
 /// local copy has become writable.

@@ -53,7 +53,8 @@ pub use partition::{PartitionImage, RecoveryState, is_under_replicated};
 pub use quotas::QuotasImage;
 pub use recovery::{COUNTER_MARGIN, KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
 pub use remote::RemoteImage;
-pub use topics::{TopicImage, TopicsImage, squashed_name};
+pub(crate) use topics::squashed_name;
+pub use topics::{TopicImage, TopicsImage};
 pub use users::UsersImage;
 
 use digest::Digest;
@@ -116,11 +117,6 @@ impl MetadataImage {
     /// The level of `ottla.version`, or 0 in a new cluster that has no level yet.
     pub fn feature_level(&self) -> u16 {
         self.features.get(FEATURE).copied().unwrap_or(0)
-    }
-
-    /// Every feature's level.
-    pub const fn features(&self) -> &BTreeMap<String, u16> {
-        &self.features
     }
 
     /// The registered brokers.

@@ -204,7 +204,7 @@ pub struct Mirror {
 impl Mirror {
     /// Whether the ACL names exactly one topic, and that topic has been promoted (is no longer
     /// mirrored). The mirror no longer syncs such an ACL with the source cluster.
-    pub fn has_released(&self, acl: &Acl) -> bool {
+    pub(crate) fn has_released(&self, acl: &Acl) -> bool {
         (acl.resource_type, acl.pattern_type) == (ResourceType::Topic, PatternType::Literal)
             && self.promoted.binary_search(&acl.name).is_ok()
     }

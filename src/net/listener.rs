@@ -269,7 +269,6 @@ impl ConnectionCounts {
 #[derive(Debug)]
 pub struct Server {
     counts: Arc<ConnectionCounts>,
-    address: SocketAddr,
     accepting: Arc<AtomicBool>,
     stopping: Arc<Notify>,
     /// `None` once the server has been stopped.
@@ -351,7 +350,6 @@ impl Server {
             .map(core)
             .collect::<io::Result<Vec<_>>>();
         let cores = cores.map_err(StartError::Core)?;
-        let address = listener.address;
         let counts = Arc::new(ConnectionCounts {
             listener: listener.name.clone(),
             unauthenticated,
@@ -376,7 +374,6 @@ impl Server {
             .map_err(StartError::Core)?;
         Ok(Self {
             counts,
-            address,
             accepting,
             stopping,
             acceptor: Some(AcceptThread { waker, thread }),
@@ -385,11 +382,6 @@ impl Server {
 
     pub fn counts(&self) -> Arc<ConnectionCounts> {
         self.counts.clone()
-    }
-
-    /// The local address to which the listener is bound.
-    pub fn local_address(&self) -> SocketAddr {
-        self.address
     }
 
     /// Stops accepting connections, gives the requests in flight the grace period to finish, and
@@ -560,7 +552,11 @@ mod tests {
         }
     }
 
-    fn start_server(core_count: usize, grace: Duration, service: &impl CoreStart) -> Server {
+    fn start_server(
+        core_count: usize,
+        grace: Duration,
+        service: &impl CoreStart,
+    ) -> (Server, SocketAddr) {
         let any = "127.0.0.1:0".parse().unwrap();
         let listener = Listener::bind("TEST".to_owned(), any, SocketOptions::default()).unwrap();
         let config = ListenerConfig {
@@ -576,7 +572,8 @@ mod tests {
             },
             grace,
         };
-        Server::start(listener, &config, service).unwrap()
+        let address = listener.local_address();
+        (Server::start(listener, &config, service).unwrap(), address)
     }
 
     /// Holds the data core at a barrier. For each new socket, it then reports how many earlier
@@ -606,10 +603,10 @@ mod tests {
         const BURST: usize = 64;
         let (report, backlogs) = sync_channel(BURST);
         let probe = BacklogProbe(Arc::new(Barrier::new(2)), report);
-        let server = start_server(1, Duration::ZERO, &probe);
+        let (server, address) = start_server(1, Duration::ZERO, &probe);
         let mut clients = Vec::new();
         for _ in 0..BURST {
-            clients.push(TcpStream::connect(server.address).unwrap());
+            clients.push(TcpStream::connect(address).unwrap());
             while server.counts.open() < clients.len() {
                 std::thread::yield_now();
             }
@@ -632,7 +629,7 @@ mod tests {
         let servers = [(); 2].map(|()| start_server(THREADS_PER_SERVER, grace, &mute));
         let clients: Vec<_> = servers
             .iter()
-            .flat_map(|server| [server.address; THREADS_PER_SERVER])
+            .flat_map(|(_, address)| [*address; THREADS_PER_SERVER])
             .map(|address| {
                 let mut client = TcpStream::connect(address).unwrap();
                 client.write_all(&[0, 0, 0, 1, 0]).unwrap();
@@ -643,22 +640,19 @@ mod tests {
             std::thread::yield_now();
         }
         let began = clock::uptime();
-        Server::stop_all(servers.into());
+        Server::stop_all(servers.map(|(server, _)| server).into());
         let took = clock::uptime().saturating_sub(began);
         assert!(took >= grace, "nobody was waited for");
         assert!(took < grace * 8, "{took:?}");
         drop(clients);
     }
 
-    /// Regression: the shutdown used to wake the accept thread by connecting to the listener. So
-    /// the node could not shut down after a network interface had lost its address.
+    /// The server does not know its address, which a network interface may lose, so it cannot stop
+    /// by connecting to itself.
     #[test]
-    fn an_unreachable_listener_can_still_be_stopped() {
-        let mut server = start_server(1, Duration::from_secs(5), &UnresponsiveService::default());
-        let real = server.address;
-        // Simulate a network interface that has lost its address: no connection to port 0 can
-        // succeed.
-        server.address = "127.0.0.1:0".parse().unwrap();
+    fn an_idle_server_stops_and_frees_its_port() {
+        let (server, real) =
+            start_server(1, Duration::from_secs(5), &UnresponsiveService::default());
         let (stop, stopped) = sync_channel(1);
         std::thread::spawn(move || {
             server.stop();

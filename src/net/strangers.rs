@@ -32,7 +32,7 @@ pub(crate) struct EvictableConnections {
 /// A guard that counts one connection against the limit on unauthenticated connections, until the
 /// guard is dropped.
 #[derive(Debug)]
-pub struct Place<'a> {
+pub(crate) struct Place<'a> {
     table: &'a RefCell<EvictableConnections>,
     address: IpAddr,
     ticket: u64,
@@ -46,7 +46,7 @@ impl Strangers {
 
     /// Registers an unauthenticated connection. Returns its guard, and a receiver that resolves
     /// when the connection must close to make room for a newer connection.
-    pub fn enter(&self, address: IpAddr) -> (Place<'_>, oneshot::Receiver<()>) {
+    pub(crate) fn enter(&self, address: IpAddr) -> (Place<'_>, oneshot::Receiver<()>) {
         let mut table = self.table.borrow_mut();
         table.evict_if_full(self.count_max);
         let (sender, displaced) = oneshot::channel();
@@ -106,7 +106,7 @@ impl EvictableConnections {
 impl Place<'_> {
     /// Records that the connection has made progress. Of all connections from its address, this
     /// connection is now the last to be evicted.
-    pub fn advance(&mut self) {
+    pub(crate) fn advance(&mut self) {
         let mut table = self.table.borrow_mut();
         if let Some(sender) = table.remove(self.address, self.ticket) {
             self.ticket = table.insert(self.address, sender);

@@ -8,8 +8,8 @@
 //! - All commands share one thread, which starts with the first of them. So consoles take one core
 //!   at most.
 
-pub mod commands;
-pub mod files;
+pub(crate) mod commands;
+pub(crate) mod files;
 mod settings;
 
 use std::pin::Pin;
@@ -38,7 +38,7 @@ const RUN_WITHIN: Duration = Duration::from_secs(15);
 
 /// A command line to be run inside the node.
 #[derive(Debug)]
-pub struct Invocation {
+pub(crate) struct Invocation {
     /// Without the program's name.
     pub arguments: Vec<String>,
     /// Its standard input.
@@ -50,11 +50,11 @@ pub struct Invocation {
 }
 
 /// Runs a command. The command line lies above the node, so it is handed in.
-pub type Runner = fn(Invocation) -> Pin<Box<dyn Future<Output = Outcome>>>;
+pub(crate) type Runner = fn(Invocation) -> Pin<Box<dyn Future<Output = Outcome>>>;
 
 /// The console of one node.
 #[derive(Debug)]
-pub struct Console {
+pub(crate) struct Console {
     monitor: Arc<Monitor>,
     /// Connections to other nodes that no command uses now. Each command has its own: answers come
     /// in order, and a slow one would hold up the rest.
@@ -70,7 +70,11 @@ pub struct Console {
 type Job = (Runner, Invocation, oneshot::Sender<Outcome>);
 
 impl Console {
-    pub fn new(config: &NodeConfig, monitor: Arc<Monitor>, to_quorum: &ClientSecurity) -> Self {
+    pub(crate) fn new(
+        config: &NodeConfig,
+        monitor: Arc<Monitor>,
+        to_quorum: &ClientSecurity,
+    ) -> Self {
         Self {
             monitor,
             idle: Mutex::default(),
@@ -84,7 +88,7 @@ impl Console {
     }
 
     /// Commands are run from now on.
-    pub fn open(&self, runner: Runner) {
+    pub(crate) fn open(&self, runner: Runner) {
         let _ = self.runner.set(runner);
     }
 
@@ -93,7 +97,7 @@ impl Console {
     ///
     /// # Errors
     /// Why the node runs no commands now.
-    pub async fn run(
+    pub(crate) async fn run(
         &self,
         user: User,
         arguments: Vec<String>,

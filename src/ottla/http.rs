@@ -54,7 +54,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The running listener. Dropping it closes the port.
 #[derive(Debug)]
-pub struct HttpServer {
+pub(crate) struct HttpServer {
     /// With the port that was bound.
     pub address: SocketAddr,
     /// `http` or `https`.
@@ -70,7 +70,7 @@ impl HttpServer {
     ///
     /// # Errors
     /// The system refuses a thread or a descriptor.
-    pub fn start(
+    pub(crate) fn start(
         listener: Listener,
         hosts: Vec<String>,
         (monitor, console): (Arc<Monitor>, Arc<Console>),

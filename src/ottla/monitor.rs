@@ -15,7 +15,7 @@ mod cluster;
 mod counters;
 mod coverage;
 mod damage;
-pub mod dump;
+pub(crate) mod dump;
 mod groups;
 mod health;
 mod history;
@@ -51,13 +51,13 @@ use crate::telemetry::problems::{Code, Listing};
 use catalog::Metric;
 use page::Page;
 
-pub use health::Health;
-pub use lag::GroupLag;
-pub use page::Names;
+pub(crate) use health::Health;
+pub(crate) use lag::GroupLag;
+pub(crate) use page::Names;
 
 /// The pages of metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
+pub(crate) enum Scope {
     /// No series for a topic or a partition.
     Node,
     /// The series by topic and partition.
@@ -75,7 +75,7 @@ pub(crate) struct HttpCounts {
 
 /// The view into one node. The node fills it in as it starts.
 #[derive(Debug)]
-pub struct Monitor {
+pub(crate) struct Monitor {
     config: NodeConfig,
     counters: Arc<Counters>,
     started: WallMillis,
@@ -98,7 +98,11 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    pub fn new(config: NodeConfig, counters: Arc<Counters>, to_quorum: &ClientSecurity) -> Self {
+    pub(crate) fn new(
+        config: NodeConfig,
+        counters: Arc<Counters>,
+        to_quorum: &ClientSecurity,
+    ) -> Self {
         Self {
             carriers: Carriers::new(
                 AddressRoster::new(Some(config.node_id), &config.peers),
@@ -142,12 +146,12 @@ impl Monitor {
     }
 
     /// The data directories are open; so many logs were not closed in order.
-    pub fn opened(&self, logs_to_recover: usize) {
+    pub(crate) fn opened(&self, logs_to_recover: usize) {
         let _ = self.logs_to_recover.set(logs_to_recover);
     }
 
     /// The node belongs to a quorum, and has a broker.
-    pub fn joined(self: &Arc<Self>, broker: Arc<Broker>) {
+    pub(crate) fn joined(self: &Arc<Self>, broker: Arc<Broker>) {
         let _ = broker.activity.set(Arc::<Self>::downgrade(self));
         let _ = self.broker.set(broker);
     }
@@ -162,20 +166,20 @@ impl Monitor {
     }
 
     /// Clients are served on these listeners.
-    pub fn serving(&self, listeners: Vec<Arc<ConnectionCounts>>) {
+    pub(crate) fn serving(&self, listeners: Vec<Arc<ConnectionCounts>>) {
         let _ = self.listeners.set(listeners);
         self.recorder.serving.notify_one();
     }
 
     /// The node has begun to stop.
-    pub fn stopping(&self) {
+    pub(crate) fn stopping(&self) {
         self.is_stopping.store(true, Ordering::Release);
     }
 
     /// The groups that this node coordinates, with their lag. It asks other nodes, and waits a
     /// second for them at most. If there are too many, it returns the most important ones, and the
     /// metrics count the rest.
-    pub async fn groups(&self) -> Vec<GroupLag> {
+    pub(crate) async fn groups(&self) -> Vec<GroupLag> {
         let Some(broker) = self.serving_broker() else {
             return Vec::new();
         };
@@ -185,12 +189,12 @@ impl Monitor {
     }
 
     /// The broker, once clients are served.
-    pub fn serving_broker(&self) -> Option<&Arc<Broker>> {
+    pub(crate) fn serving_broker(&self) -> Option<&Arc<Broker>> {
         self.broker.get().filter(|_| self.listeners.get().is_some())
     }
 
     /// A page in the text format of Prometheus. It may wait for a disk.
-    pub fn metrics(&self, scope: Scope, names: Names, groups: &[GroupLag]) -> String {
+    pub(crate) fn metrics(&self, scope: Scope, names: Names, groups: &[GroupLag]) -> String {
         let mut page = Page::new(names);
         match scope {
             Scope::Node => self.of_node(&mut page, groups),

@@ -619,22 +619,22 @@ impl Node {
 
     /// The bound address of the first client listener. On a controller-only node, this is the
     /// address of the quorum listener.
-    pub fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// Gives the web console the `runner` with which it executes `ottla` CLI commands.
-    pub fn open_console(&self, runner: Runner) {
+    pub(crate) fn open_console(&self, runner: Runner) {
         self.console.open(runner);
     }
 
     /// The configuration with which the node started.
-    pub fn config(&self) -> &NodeConfig {
+    pub(crate) fn config(&self) -> &NodeConfig {
         &self.config
     }
 
     /// Blocks until the node is asked to stop or cannot continue.
-    pub fn wait(&self) -> Ending {
+    pub(crate) fn wait(&self) -> Ending {
         // The quorum's thread holds a sender of this channel, so `recv` can fail only after that
         // thread has exited.
         let gone = || Ending::Fatal("the metadata thread exited unexpectedly".to_owned());

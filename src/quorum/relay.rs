@@ -109,7 +109,7 @@ pub fn address_of(relay: &Relay, id: BrokerId) -> Option<(String, u16)> {
 
 impl Relay {
     /// Host and port of the node that the command runs in.
-    pub fn own_address(&self) -> (String, u16) {
+    pub(crate) fn own_address(&self) -> (String, u16) {
         address_of(self, self.broker.id).unwrap_or_default()
     }
 
@@ -117,7 +117,7 @@ impl Relay {
     ///
     /// # Errors
     /// [`RelayError`].
-    pub async fn call(
+    pub(crate) async fn call(
         &self,
         address: (&str, u16),
         frame: &[u8],

@@ -48,7 +48,7 @@ impl Survey {
     ///
     /// Unless metadata were lost, this replica's own retention deleted those offsets just before
     /// the topic became tiered. The uploads of the previous leader are older still.
-    pub fn has_gap(&self) -> bool {
+    pub(crate) fn has_gap(&self) -> bool {
         self.log.end < self.local_start
     }
 
@@ -77,7 +77,7 @@ impl Survey {
 
     /// T1: the offset to which the start of the local log may advance. It is never above the end of
     /// the recorded remote log.
-    pub fn local_start_due(&self) -> i64 {
+    pub(crate) fn local_start_due(&self) -> i64 {
         if !self.trusts_store || self.has_last_copy() {
             return self.local_start.max(self.log.start);
         }

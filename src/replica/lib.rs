@@ -284,7 +284,7 @@ impl Replica {
     }
 
     /// The directory that the metadata assign to this replica.
-    pub fn assigned_directory(&self) -> DirectoryId {
+    pub(crate) fn assigned_directory(&self) -> DirectoryId {
         *self.assigned_directory.lock()
     }
 
@@ -304,7 +304,7 @@ impl Replica {
 
     /// The directory that has the log, or in which it will be created. `None` until a directory has
     /// been chosen.
-    pub fn directory(&self) -> Option<DirectoryId> {
+    pub(crate) fn directory(&self) -> Option<DirectoryId> {
         *self.directory.lock()
     }
 
@@ -423,26 +423,6 @@ impl Replica {
     pub fn tick(&self) {
         self.lock.complete(Event::Tick);
         self.lock.run();
-    }
-
-    /// Runs the periodic retention check now, even if the log is closed. Does nothing if the
-    /// replica is offline or deleted.
-    pub fn retain(&self) {
-        let is_over = matches!(
-            **self.view(),
-            View::Refused(Refusal::Offline | Refusal::Gone)
-        );
-        if !is_over {
-            self.attend(Chore::Retain);
-        }
-    }
-
-    /// Removes a limited number of expired producers. Does nothing for a closed log, which has no
-    /// producer state in memory.
-    pub fn expire_producers(&self) {
-        if matches!(**self.view(), View::Led(_) | View::Followed(_)) {
-            self.attend(Chore::ExpireProducers);
-        }
     }
 
     /// Returns the state of the log's producers, or `None` if the log is closed or not ready.

@@ -497,7 +497,7 @@ fn reading_an_unwritten_partition_creates_no_files() {
         found.map(|found| (found.epoch.get(), found.end.get()))
     };
     assert_eq!((end_of(3), end_of(4)), (Some((3, 0)), None));
-    world.replica().retain();
+    world.replica().attend(Chore::Retain);
     world.run_io();
     assert_eq!((world.disk.counts(), world.dir.log_count()), (before, 0));
     // The first record gets leader epoch 3, although that epoch began before the log had any files.
@@ -1072,7 +1072,7 @@ fn retention_applies_to_a_closed_log() {
         world.run_io();
     }
     let log_start = |world: &TestBroker| {
-        world.replica().retain();
+        world.replica().attend(Chore::Retain);
         world.run_io();
         assert!(matches!(**world.replica().view(), View::Closed));
         let log = world.dir.log(Replicas::log_key(replica_key()));

@@ -27,17 +27,6 @@ impl Replica {
         self.config.load().settings.policy.is_tiered
     }
 
-    /// Deletes the local copies of the uploaded records below `offset`. Unlike
-    /// [`Self::drop_uploaded`], this method is not told where the remote log ends, and uses the end
-    /// from the last call of [`Self::learn_of_tier`].
-    pub fn start_locally_at(&self, leader_epoch: LeaderEpoch, offset: Offset) {
-        self.post_tiered_storage_message(TieredStorageMessage::Remove(Removal::Uploaded {
-            leader_epoch,
-            below: offset,
-            recorded: None,
-        }));
-    }
-
     /// Deletes the local records before the offset `below`, which have been uploaded. Does nothing
     /// unless `recorded`, the partition's remote log, reaches that offset and this broker still
     /// leads in `leader_epoch`.

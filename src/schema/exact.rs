@@ -12,8 +12,8 @@ use crate::digits::{Digits, is_rounded, quote};
 use crate::number::Exact;
 use crate::{Format, Message, Parsed, RecordError, Schema};
 
-/// Like [`Schema::encode`], but it judges each number as it is written. With JSON Schema, the
-/// payload is the given text.
+/// Returns the message indexes as they are written after the id, and the payload. Only Protobuf has
+/// indexes. Each number is judged as it is written. With JSON Schema, the payload is the given text.
 ///
 /// The caller must limit the size of `json`, because its tree takes many times as much memory.
 ///
@@ -44,7 +44,7 @@ pub fn encode_with_doubt(
     let value: Value = serde_json::from_str(text).map_err(invalid)?;
     let mut digits = Digits::default();
     digits.add(text, &value).map_err(invalid)?;
-    let (indexes, payload) = schema.encode_with_digits(message, &value, &digits, doubt)?;
+    let (indexes, payload) = schema.encode(message, &value, &digits, doubt)?;
     if schema.format() == Format::Json {
         return Ok((indexes, json.trim_ascii().to_vec()));
     }

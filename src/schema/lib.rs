@@ -197,18 +197,7 @@ impl Schema {
 
     /// Returns the message indexes as they are written after the id, and the payload. Only Protobuf
     /// has indexes.
-    ///
-    /// # Errors
-    /// The value does not match the schema, or exceeds one of the [`limits`].
-    pub fn encode(
-        &self,
-        message: &Message,
-        value: &Value,
-    ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
-        self.encode_with_digits(message, value, &Digits::default(), &mut None)
-    }
-
-    fn encode_with_digits(
+    fn encode(
         &self,
         message: &Message,
         value: &Value,

@@ -9,9 +9,9 @@ pub const SCHEMA_BYTES_MAX: usize = 900_000;
 /// The number of schemas that one schema references, directly or indirectly.
 pub const IMPORTS_MAX: usize = 100;
 /// The size of a schema together with all the schemas that it references.
-pub const TOTAL_BYTES_MAX: usize = 4_000_000;
+pub(crate) const TOTAL_BYTES_MAX: usize = 4_000_000;
 /// The approximate size of a decoded record in memory.
-pub const DECODED_BYTES_MAX: usize = 64 << 20;
+pub(crate) const DECODED_BYTES_MAX: usize = 64 << 20;
 
 /// The length of a full name or of a URI.
 pub(crate) const NAME_BYTES_MAX: usize = 1000;

@@ -156,7 +156,7 @@ impl<'a> Authorizer<'a> {
 
     /// Whether there is a name of a topic that the caller may write to: such a caller gets a
     /// producer id.
-    pub fn may_write_any_topic(&self, caller: Caller<'_>) -> bool {
+    pub(crate) fn may_write_any_topic(&self, caller: Caller<'_>) -> bool {
         // Kafka asks about this very name, which finds super users, wildcards and
         // `allow.everyone.if.no.acl.found`.
         if self

@@ -29,22 +29,6 @@ impl Security {
             certificates,
         }
     }
-
-    /// Checks the password of a client without a certificate.
-    ///
-    /// # Errors
-    /// See [`Logins::check_password`].
-    pub async fn check_password(&self, user: &str, password: &str) -> Result<Identity, Refusal> {
-        self.logins(&[]).check_password(user, password).await
-    }
-
-    /// Checks the token of a client without a certificate.
-    ///
-    /// # Errors
-    /// See [`Logins::check_token`].
-    pub async fn check_token(&self, token: &str) -> Result<Identity, Refusal> {
-        self.logins(&[]).check_token(token).await
-    }
 }
 
 impl<'a> Logins<'a> {
@@ -104,18 +88,11 @@ impl<'a> Logins<'a> {
             .await
     }
 
-    /// # Errors
-    /// No client listener accepts the token from this client.
-    pub async fn check_token(self, token: &str) -> Result<Identity, Refusal> {
-        let judged = self.judge_token(token).await;
-        judged.map_err(|(LoginError::Refused(reason) | LoginError::Undecided(reason))| reason)
-    }
-
-    /// Like [`Self::check_token`], but tells a wrong token from one that cannot be verified now.
+    /// Checks a token. The error tells a wrong token from one that cannot be verified now.
     ///
     /// # Errors
     /// No client listener accepts the token from this client.
-    pub async fn judge_token(self, token: &str) -> Result<Identity, LoginError> {
+    pub async fn check_token(self, token: &str) -> Result<Identity, LoginError> {
         let provider = self.security.provider();
         let (listeners, refusal) = self.reachable(match provider {
             Some(_) => NOT_OF_PROVIDER,

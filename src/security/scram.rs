@@ -86,7 +86,7 @@ impl SaltedPassword {
 
 /// Whether a password in the clear is the one that a credential was made of. As slow as
 /// [`SaltedPassword::derive`].
-pub fn is_password(hash: ScramHash, credential: &Credential, password: &[u8]) -> bool {
+pub(crate) fn is_password(hash: ScramHash, credential: &Credential, password: &[u8]) -> bool {
     let salted = SaltedPassword::derive(hash, password, &credential.salt, credential.iterations);
     hashed(hash, &salted.client_key())
         .ct_eq(&credential.stored_key)

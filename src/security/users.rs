@@ -177,7 +177,7 @@ impl Users {
     ///
     /// # Errors
     /// The login has failed.
-    pub async fn step(
+    pub(crate) async fn step(
         &self,
         exchange: Exchange,
         message: &[u8],

@@ -123,7 +123,7 @@ impl Traffic {
 
 impl TopicTraffic {
     /// Counts for the topic and for the node.
-    pub fn add(&self, flow: Flow, count: u64) {
+    pub(crate) fn add(&self, flow: Flow, count: u64) {
         if count > 0 {
             flow(&self.flows).add(count);
             flow(&self.node.total).add(count);

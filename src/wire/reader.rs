@@ -221,7 +221,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Bytes that are null only if `null` allows it.
-    pub fn nullable_bytes(&mut self, null: bool) -> Result<Option<Cow<'a, [u8]>>> {
+    pub(crate) fn nullable_bytes(&mut self, null: bool) -> Result<Option<Cow<'a, [u8]>>> {
         Ok(self.slice(null)?.map(Cow::Borrowed))
     }
 
@@ -271,7 +271,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A struct behind a byte that says whether it is there.
-    pub fn nullable_struct<T>(
+    pub(crate) fn nullable_struct<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<Option<T>> {
@@ -283,7 +283,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The same in a tagged field: the byte is a varint, 0 for null.
-    pub fn tagged_nullable_struct<T>(
+    pub(crate) fn tagged_nullable_struct<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<Option<T>> {

@@ -175,7 +175,7 @@ impl Writer {
         self.buffer.extend(value.to_be_bytes());
     }
 
-    pub fn f64(&mut self, value: f64) {
+    pub(crate) fn f64(&mut self, value: f64) {
         self.buffer.extend(value.to_be_bytes());
     }
 
@@ -226,7 +226,7 @@ impl Writer {
     }
 
     /// A string that may be absent only if `null` allows it.
-    pub fn nullable_string(&mut self, null: bool, value: Option<&str>) {
+    pub(crate) fn nullable_string(&mut self, null: bool, value: Option<&str>) {
         self.str(self.is_flexible, null, value);
     }
 
@@ -276,7 +276,7 @@ impl Writer {
     }
 
     /// Bytes that may be absent only if `null` allows it.
-    pub fn nullable_bytes(&mut self, null: bool, value: Option<&[u8]>) {
+    pub(crate) fn nullable_bytes(&mut self, null: bool, value: Option<&[u8]>) {
         self.length(null, value.map(<[u8]>::len));
         if let Some(bytes @ [_, ..]) = value {
             self.raw(bytes);
@@ -309,7 +309,7 @@ impl Writer {
     }
 
     /// An array that may be absent only if `null` allows it.
-    pub fn nullable_array<T>(
+    pub(crate) fn nullable_array<T>(
         &mut self,
         null: bool,
         elements: Option<&[T]>,
@@ -322,7 +322,11 @@ impl Writer {
     }
 
     /// A struct behind a byte that says whether it is there.
-    pub fn nullable_struct<T>(&mut self, value: Option<&T>, write: impl FnOnce(&mut Self, &T)) {
+    pub(crate) fn nullable_struct<T>(
+        &mut self,
+        value: Option<&T>,
+        write: impl FnOnce(&mut Self, &T),
+    ) {
         self.i8(if value.is_some() { 1 } else { -1 });
         if let Some(value) = value {
             write(self, value);
@@ -330,7 +334,7 @@ impl Writer {
     }
 
     /// The same in a tagged field: the byte is a varint, 0 for null.
-    pub fn tagged_nullable_struct<T>(
+    pub(crate) fn tagged_nullable_struct<T>(
         &mut self,
         value: Option<&T>,
         write: impl FnOnce(&mut Self, &T),
@@ -349,7 +353,7 @@ impl Writer {
     }
 
     /// How many of the tagged fields follow. Nothing in classic versions.
-    pub fn tag_count(&mut self, present: &[bool]) {
+    pub(crate) fn tag_count(&mut self, present: &[bool]) {
         if self.is_flexible {
             self.varint(
                 present

@@ -26,7 +26,7 @@ pub const LOG_START_FILE: &str = "log-start-offset-checkpoint";
 pub const REPLICATION_FILE: &str = "replication-offset-checkpoint";
 /// The file in a data directory that lists, for each compacted log, the first offset that the
 /// cleaner has not compacted yet.
-pub const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
+pub(crate) const CLEANER_FILE: &str = "cleaner-offset-checkpoint";
 
 const VERSION: u32 = 0;
 
@@ -72,7 +72,7 @@ pub struct LogName {
 }
 
 /// Encodes `cache` as the text of a `leader-epoch-checkpoint` file.
-pub fn encode_epochs(cache: &EpochCache) -> String {
+pub(crate) fn encode_epochs(cache: &EpochCache) -> String {
     let entries = cache.entries();
     let mut out = version_and_count_lines(entries.len());
     for EpochEntry { epoch, start } in entries {
@@ -100,7 +100,7 @@ pub fn decode_epochs(bytes: &[u8]) -> Result<EpochCache, CheckpointError> {
 
 /// Encodes a checkpoint file that has one offset for each log, for example the recovery point or
 /// the high watermark.
-pub fn encode_offsets(offsets: &BTreeMap<LogName, Offset>) -> String {
+pub(crate) fn encode_offsets(offsets: &BTreeMap<LogName, Offset>) -> String {
     let mut out = version_and_count_lines(offsets.len());
     for (LogName { topic, partition }, offset) in offsets {
         let _ = writeln!(out, "{topic} {partition} {offset}");

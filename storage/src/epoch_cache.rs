@@ -100,7 +100,7 @@ impl EpochCache {
 
     /// The epoch in which `offset` was or will be written. Returns `None` for an offset below the
     /// first entry.
-    pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
+    pub(crate) fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         let end = self.entries.partition_point(|entry| entry.start <= offset);
         self.entries
             .get(end.checked_sub(1)?)
@@ -122,7 +122,7 @@ impl EpochCache {
     /// cache changed.
     ///
     /// The epoch that contains that offset is changed to begin there, and older epochs are removed.
-    pub fn truncate_from_start(&mut self, start: Offset) -> bool {
+    pub(crate) fn truncate_from_start(&mut self, start: Offset) -> bool {
         let below = self.entries.partition_point(|entry| entry.start <= start);
         let Some(index) = below.checked_sub(1) else {
             return false;
@@ -136,7 +136,7 @@ impl EpochCache {
     }
 
     /// Removes all entries.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.entries.clear();
     }
 

@@ -156,7 +156,7 @@ impl Sequence {
 
     /// Subtracts `count` from the sequence number, wrapping from 0 to `i32::MAX`.
     #[must_use]
-    pub const fn wrapping_sub(self, count: u32) -> Self {
+    pub(crate) const fn wrapping_sub(self, count: u32) -> Self {
         #[expect(clippy::cast_possible_wrap, reason = "the mask clears the sign bit")]
         Self((self.0.unsigned_abs().wrapping_sub(count) & 0x7fff_ffff) as i32)
     }

@@ -27,11 +27,14 @@ pub use active::ActiveIndex;
 pub use bytes::IndexBytes;
 pub(crate) use entry::IndexEntry;
 pub use list::ListSnapshot;
+pub(crate) use offset::OffsetIndexSnapshot;
 pub(crate) use offset::last_entry_at_or_below;
-pub use offset::{ActiveOffsetIndex, OffsetEntry, OffsetIndexBytes, OffsetIndexSnapshot};
-pub use segment::{IndexLimits, SegmentIndex, TimestampOffset};
+pub use offset::{ActiveOffsetIndex, OffsetEntry, OffsetIndexBytes};
+pub(crate) use segment::TimestampOffset;
+pub use segment::{IndexLimits, SegmentIndex};
+pub(crate) use time::TimeIndexSnapshot;
 pub(crate) use time::last_entry_older_than;
-pub use time::{ActiveTimeIndex, TimeEntry, TimeIndexBytes, TimeIndexSnapshot};
+pub use time::{ActiveTimeIndex, TimeEntry, TimeIndexBytes};
 
 use crate::ids::Offset;
 

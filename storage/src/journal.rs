@@ -186,7 +186,7 @@ impl Journal {
     /// # Errors
     /// [`JournalError`] if the file cannot be read, or has a newer format than this release
     /// supports.
-    pub fn is_there(fs: &dyn Fs, dir: &Path) -> Result<bool, JournalError> {
+    pub(crate) fn is_there(fs: &dyn Fs, dir: &Path) -> Result<bool, JournalError> {
         let path = dir.join(FILE_NAME);
         let mut head = [0; format::HEADER_BYTES];
         let read = fs
@@ -375,7 +375,7 @@ impl Journal {
     }
 
     /// The recorded states of all logs, sorted by key.
-    pub fn logs(&self) -> Vec<(LogKey, LogState)> {
+    pub(crate) fn logs(&self) -> Vec<(LogKey, LogState)> {
         let inner = self.lock();
         inner
             .logs
@@ -446,7 +446,7 @@ impl Journal {
     ///
     /// # Errors
     /// Returns the errors of [`Journal::sync`].
-    pub fn sync_removals(&self) -> io::Result<()> {
+    pub(crate) fn sync_removals(&self) -> io::Result<()> {
         let last = self.lock().last_removal;
         if self.is_synced(last) {
             return Ok(());
@@ -500,7 +500,7 @@ impl Journal {
 
     /// Whether [`Journal::compact`] should run: either the journal is large and mostly obsolete, or
     /// an earlier rewrite is unfinished.
-    pub fn is_compaction_due(&self) -> bool {
+    pub(crate) fn is_compaction_due(&self) -> bool {
         let inner = self.lock();
         let live = inner.live_bytes;
         inner.successor.is_some()

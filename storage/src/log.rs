@@ -330,7 +330,7 @@ impl PartitionLog {
 
     /// Like [`Self::request_flush`], but syncs the log's own files instead of using the write-ahead
     /// log.
-    pub fn request_sync(&mut self) {
+    pub(crate) fn request_sync(&mut self) {
         self.unflushed = UnflushedCounts::default();
         self.shared.request_sync();
     }

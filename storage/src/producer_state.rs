@@ -371,7 +371,7 @@ impl ProducerStates {
     }
 
     /// Like [`Self::replay`], but takes only the header. The batch must not be a control batch.
-    pub fn replay_data(&mut self, header: &BatchHeader) {
+    pub(crate) fn replay_data(&mut self, header: &BatchHeader) {
         if let Some(id) = header.producer_id() {
             self.update_entry(id, |entry| entry.replay_data_batch(header));
         }
@@ -379,13 +379,13 @@ impl ProducerStates {
     }
 
     /// Advances the log end offset to `end` without changing any producer.
-    pub fn advance_to(&mut self, end: Offset) {
+    pub(crate) fn advance_to(&mut self, end: Offset) {
         self.end = self.end.max(end);
     }
 
     /// Removes the producers that have no open transaction and have been idle for at least
     /// `expiration`. Returns how many were removed.
-    pub fn expire(&mut self, now: WallMillis, expiration: Duration) -> usize {
+    pub(crate) fn expire(&mut self, now: WallMillis, expiration: Duration) -> usize {
         self.entries.remove_expired(now, expiration, usize::MAX)
     }
 
@@ -425,7 +425,7 @@ impl ProducerStates {
     }
 
     /// The producers that have a transaction open, each with its epoch.
-    pub fn open_transactions(&self) -> impl Iterator<Item = (ProducerId, ProducerEpoch)> {
+    pub(crate) fn open_transactions(&self) -> impl Iterator<Item = (ProducerId, ProducerEpoch)> {
         let open = self.open.iter();
         open.filter_map(|(_, id)| Some((*id, self.entries.get(*id)?.epoch?)))
     }

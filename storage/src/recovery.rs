@@ -222,7 +222,7 @@ impl OpenError {
 
     /// Whether the error is a temporary shortage of queue capacity, disk space, file descriptors or
     /// memory.
-    pub fn is_passing(&self) -> bool {
+    pub(crate) fn is_passing(&self) -> bool {
         matches!(
             self,
             Self::Busy(_) | Self::DiskFull | Self::OutOfResources { .. }

@@ -26,7 +26,6 @@ use crate::batch::{
     TimestampType,
 };
 use crate::ids::Offset;
-use crate::producer_state::ProducerAppend;
 use crate::time::WallMillis;
 
 /// Checksumming and scanning this many bytes costs one unit of the CPU budget of `check`. One unit
@@ -159,7 +158,7 @@ impl Validated {
     }
 
     /// The recompressed batch, or `None` if the client's bytes should be appended.
-    pub fn into_rewritten(self) -> Option<Vec<u8>> {
+    pub(crate) fn into_rewritten(self) -> Option<Vec<u8>> {
         self.rewritten
     }
 
@@ -168,22 +167,10 @@ impl Validated {
         self.header.last_offset_delta().unsigned_abs() + 1
     }
 
-    /// The batch's highest timestamp, which the time index pairs with the batch's last offset.
-    pub const fn max_timestamp(&self) -> WallMillis {
-        self.header.max_timestamp()
-    }
-
     /// The value for `logAppendTimeMs` in the Produce response. For a `CreateTime` topic it is
     /// `None`, which is sent as -1.
-    pub const fn append_time(&self) -> Option<WallMillis> {
+    pub(crate) const fn append_time(&self) -> Option<WallMillis> {
         self.append_time
-    }
-
-    /// The batch's producer id, epoch and sequence numbers, or `None` if the producer is not
-    /// idempotent. The log checks these fields against its producer state when it appends the
-    /// batch.
-    pub const fn producer(&self) -> Option<ProducerAppend> {
-        ProducerAppend::of(&self.header)
     }
 }
 

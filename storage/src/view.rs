@@ -486,7 +486,7 @@ impl LogView {
 
     /// The number of bytes from the batch that holds `offset` to the end of that batch's segment.
     /// Returns `None` if the segment has no batch at or after `offset`, or cannot be read.
-    pub fn bytes_since(&self, offset: Offset) -> Option<u64> {
+    pub(crate) fn bytes_since(&self, offset: Offset) -> Option<u64> {
         let segment = self.segment_at_index(self.index_of_segment_containing(offset))?;
         let (position, _) = segment.first_batch_at_or_after(offset).ok()??;
         Some(segment.size - position)

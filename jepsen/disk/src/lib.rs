@@ -377,13 +377,13 @@ impl SimFs {
     }
 
     /// Creates a directory and its parents.
-    pub fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
+    pub(crate) fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         self.state_to_open()?.image.names.create_dir_all(dir);
         Ok(())
     }
 
     /// Creates an empty file; it fails if the name exists.
-    pub fn create(&self, path: &Path) -> io::Result<SimFile> {
+    pub(crate) fn create(&self, path: &Path) -> io::Result<SimFile> {
         let mut state = self.state_to_open()?;
         if state.image.names.find(path).is_some() {
             return Err(io::ErrorKind::AlreadyExists.into());
@@ -408,7 +408,7 @@ impl SimFs {
     }
 
     /// Gives a file a new name in one step.
-    pub fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+    pub(crate) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state()?;
         let inode = find(&state, from)?;
         state.image.names.rename(from, to, inode);
@@ -416,7 +416,7 @@ impl SimFs {
     }
 
     /// Gives a directory a new name in one step.
-    pub fn rename_dir(&self, from: &Path, to: &Path) -> io::Result<()> {
+    pub(crate) fn rename_dir(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state()?;
         if let Some(there) = state.image.names.list(to) {
             if !there.is_empty() {
@@ -437,18 +437,18 @@ impl SimFs {
     }
 
     /// Whether there is a directory of this name.
-    pub fn is_dir(&self, path: &Path) -> io::Result<bool> {
+    pub(crate) fn is_dir(&self, path: &Path) -> io::Result<bool> {
         Ok(self.state()?.image.names.is_dir(path))
     }
 
     /// Removes an empty directory.
-    pub fn remove_dir(&self, path: &Path) -> io::Result<()> {
+    pub(crate) fn remove_dir(&self, path: &Path) -> io::Result<()> {
         self.state()?.image.names.remove_dir(path);
         Ok(())
     }
 
     /// Bytes by which files may still grow; `None` without a limit.
-    pub fn space_left(&self) -> io::Result<Option<u64>> {
+    pub(crate) fn space_left(&self) -> io::Result<Option<u64>> {
         Ok(self.state()?.faults.space_left)
     }
 
@@ -481,7 +481,7 @@ impl SimFile {
     }
 
     /// Calls `read` with the live content.
-    pub fn read_with<R>(&self, read: impl FnOnce(&[u8]) -> R) -> io::Result<R> {
+    pub(crate) fn read_with<R>(&self, read: impl FnOnce(&[u8]) -> R) -> io::Result<R> {
         let state = self.fs.state()?;
         let inode = state
             .image
@@ -492,7 +492,7 @@ impl SimFile {
     }
 
     /// Reads up to `buf.len()` bytes and says how many there were.
-    pub fn read_some_at(&self, position: u64, buf: &mut [u8]) -> io::Result<usize> {
+    pub(crate) fn read_some_at(&self, position: u64, buf: &mut [u8]) -> io::Result<usize> {
         self.run_hook(|faults| faults.before_read.take())?;
         if self.fs.state()?.faults.are_reads_failing {
             return Err(Errno::IO.into());
@@ -544,7 +544,7 @@ impl SimFile {
     }
 
     /// Truncates or extends the file.
-    pub fn set_size(&self, size: u64) -> io::Result<()> {
+    pub(crate) fn set_size(&self, size: u64) -> io::Result<()> {
         let mut state = self.fs.state()?;
         let are_cuts_refused = state.faults.are_cuts_refused;
         let inode = state
@@ -570,7 +570,7 @@ impl SimFile {
     }
 
     /// Starts the write-back, which makes nothing durable.
-    pub fn start_sync(&self) -> io::Result<()> {
+    pub(crate) fn start_sync(&self) -> io::Result<()> {
         let mut state = self.fs.state()?;
         if std::mem::take(&mut state.faults.is_next_start_failing) {
             state.fail_write_back(self.inode);

@@ -37,7 +37,7 @@ pub enum NetworkKind {
 impl NetworkKind {
     /// Returns the best kind that supports cuts on this machine: namespaces if possible, or else
     /// proxies with the reason why namespaces are unavailable.
-    pub fn that_can_be_cut() -> (Self, Option<&'static str>) {
+    pub(crate) fn that_can_be_cut() -> (Self, Option<&'static str>) {
         match namespaces::obstacle() {
             None => (Self::Namespaces, None),
             obstacle => (Self::Proxies, obstacle),

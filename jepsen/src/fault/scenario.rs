@@ -11,70 +11,70 @@ pub const RANDOM: &str = "random";
 /// The events that a run counts, by their names in reports.
 pub mod met {
     /// Another node became the leader of a partition.
-    pub const LEADER_CHANGE: &str = "leader changes";
+    pub(crate) const LEADER_CHANGE: &str = "leader changes";
     /// Another node became the controller.
-    pub const CONTROLLER_CHANGE: &str = "controller changes";
+    pub(crate) const CONTROLLER_CHANGE: &str = "controller changes";
     /// A replica fell out of sync.
-    pub const ISR_SHRINK: &str = "replicas out of sync";
+    pub(crate) const ISR_SHRINK: &str = "replicas out of sync";
     /// A replica rejoined the ISR.
-    pub const ISR_GROWTH: &str = "replicas back in sync";
+    pub(crate) const ISR_GROWTH: &str = "replicas back in sync";
     /// A follower dropped records that its leader did not have.
-    pub const TRUNCATION: &str = "truncations";
+    pub(crate) const TRUNCATION: &str = "truncations";
     /// A node was killed, or lost its power.
-    pub const DEATH: &str = "deaths";
+    pub(crate) const DEATH: &str = "deaths";
     /// A node died while it led or followed a partition with a produce request in flight, or just
     /// after it began the work that the kill waited for.
-    pub const AIMED_DEATH: &str = "deaths with work under way";
+    pub(crate) const AIMED_DEATH: &str = "deaths with work under way";
     /// A scenario ended early, because the node that it was to kill got no work.
-    pub const KILL_LEFT_OUT: &str = "kills left out for lack of work";
+    pub(crate) const KILL_LEFT_OUT: &str = "kills left out for lack of work";
     /// A node went from an older release to the build under test.
-    pub const UPGRADE: &str = "upgraded nodes";
+    pub(crate) const UPGRADE: &str = "upgraded nodes";
     /// A decommissioned node has left the cluster.
-    pub const DECOMMISSION: &str = "decommissioned nodes";
+    pub(crate) const DECOMMISSION: &str = "decommissioned nodes";
     /// A replica has moved to another directory of its node.
-    pub const DIRECTORY_MOVE: &str = "moves between directories";
+    pub(crate) const DIRECTORY_MOVE: &str = "moves between directories";
     /// A node died while a produce request had no answer yet.
-    pub const DEATH_AT_WORK: &str = "deaths with a produce under way";
+    pub(crate) const DEATH_AT_WORK: &str = "deaths with a produce under way";
     /// A produce request of unknown outcome whose records were found in the log.
-    pub const UNCLEAR_AND_WRITTEN: &str = "unclear and written";
+    pub(crate) const UNCLEAR_AND_WRITTEN: &str = "unclear and written";
     /// A node lost its power.
-    pub const POWER_CUT: &str = "power cuts";
+    pub(crate) const POWER_CUT: &str = "power cuts";
     /// A node came back without its data.
-    pub const NEW_DISK: &str = "new disks";
+    pub(crate) const NEW_DISK: &str = "new disks";
     /// A node started without a disk that held logs of the workload.
-    pub const MISSING_DISK: &str = "starts without a disk";
+    pub(crate) const MISSING_DISK: &str = "starts without a disk";
     /// A file got a flipped bit or a zeroed sector, or was shortened or removed.
-    pub const DAMAGED_FILE: &str = "damaged files";
+    pub(crate) const DAMAGED_FILE: &str = "damaged files";
     /// A scrub found all logs of a node intact after its files had been damaged.
-    pub const CLEAN_SCRUB: &str = "clean scrubs after damage";
+    pub(crate) const CLEAN_SCRUB: &str = "clean scrubs after damage";
     /// A node came back with an older copy of its data.
-    pub const OLDER_DIRECTORY: &str = "older directories";
+    pub(crate) const OLDER_DIRECTORY: &str = "older directories";
     /// Partitions were told to move.
-    pub const MOVE: &str = "moves";
+    pub(crate) const MOVE: &str = "moves";
     /// A wall clock was set wrong.
-    pub const CLOCK_JUMP: &str = "jumps of a wall clock";
+    pub(crate) const CLOCK_JUMP: &str = "jumps of a wall clock";
     /// A packet between two nodes was dropped. Packets on cut links do not count.
-    pub const LOST_PACKET: &str = "lost packets";
+    pub(crate) const LOST_PACKET: &str = "lost packets";
     /// A packet between two nodes went through the slow queue.
-    pub const LATE_PACKET: &str = "late packets";
+    pub(crate) const LATE_PACKET: &str = "late packets";
     /// A broker sent the controller something other than a heartbeat.
-    pub const CALL: &str = "calls to the controller";
+    pub(crate) const CALL: &str = "calls to the controller";
     /// Such a call, or its answer, did not arrive.
-    pub const LOST_CALL: &str = "lost calls";
+    pub(crate) const LOST_CALL: &str = "lost calls";
     /// Such a call arrived a second time, late.
-    pub const REPEATED_CALL: &str = "repeated calls";
+    pub(crate) const REPEATED_CALL: &str = "repeated calls";
     /// A node was stopped between two steps of its work on a file.
-    pub const HALF_DONE: &str = "files left half done";
+    pub(crate) const HALF_DONE: &str = "files left half done";
     /// A full disk refused a write.
-    pub const NO_SPACE: &str = "writes without space";
+    pub(crate) const NO_SPACE: &str = "writes without space";
     /// A node died while two of its directories had the whole log of a replica.
-    pub const TWIN: &str = "logs left in two directories";
+    pub(crate) const TWIN: &str = "logs left in two directories";
     /// A leader was asked where its epoch ends.
-    pub const EPOCH_CHECKED: &str = "leader epochs checked";
+    pub(crate) const EPOCH_CHECKED: &str = "leader epochs checked";
     /// An entry of the metadata log was checked.
-    pub const ENTRY_CHECKED: &str = "metadata entries checked";
+    pub(crate) const ENTRY_CHECKED: &str = "metadata entries checked";
     /// A replica that is eligible to lead showed that it has all committed records.
-    pub const REPLICA_CHECKED: &str = "log ends checked";
+    pub(crate) const REPLICA_CHECKED: &str = "log ends checked";
     /// An idle partition acknowledged a record while the faults went on.
     pub(crate) const IDLE_RECORD: &str = "records for idle partitions";
     /// An idle partition had a leader and all its replicas in sync after the faults.

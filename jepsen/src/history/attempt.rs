@@ -15,7 +15,7 @@ use super::{
 
 /// The time of an event. Moments are ordered by their indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment {
+pub(crate) struct Moment {
     /// The event's position in the history.
     pub index: Index,
     /// Nanoseconds since the start of the run.
@@ -24,7 +24,7 @@ pub struct Moment {
 
 /// The outcome of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// It took effect.
     Ok,
     /// It had no effect.
@@ -35,7 +35,7 @@ pub enum Outcome {
 
 /// A client's operation from beginning to end.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Attempt {
+pub(crate) struct Attempt {
     /// Its beginning.
     pub invoked: Moment,
     /// Its end, if it ended.
@@ -53,12 +53,12 @@ pub struct Attempt {
 
 impl Attempt {
     /// The index of its completion, or of its invocation if it never ended.
-    pub fn index(&self) -> Index {
+    pub(crate) fn index(&self) -> Index {
         self.completed.unwrap_or(self.invoked).index
     }
 
     /// Its parts; none if it neither sends nor polls.
-    pub fn micro_ops(&self) -> &[MicroOp] {
+    pub(crate) fn micro_ops(&self) -> &[MicroOp] {
         match &self.action {
             Action::MicroOps(_, micro_ops) => micro_ops,
             Action::Assign(_) | Action::Subscribe(_) | Action::Crash | Action::Other(..) => &[],
@@ -66,7 +66,7 @@ impl Attempt {
     }
 
     /// The values that it sent, in order, with the offsets that the broker reported.
-    pub fn sent(&self) -> impl Iterator<Item = (Key, Option<Offset>, Value)> {
+    pub(crate) fn sent(&self) -> impl Iterator<Item = (Key, Option<Offset>, Value)> {
         self.micro_ops()
             .iter()
             .filter_map(|micro_op| match micro_op {
@@ -76,7 +76,7 @@ impl Attempt {
     }
 
     /// What it polled, in order.
-    pub fn polled(&self) -> impl Iterator<Item = (Key, &[Record])> {
+    pub(crate) fn polled(&self) -> impl Iterator<Item = (Key, &[Record])> {
         let polls = self
             .micro_ops()
             .iter()
@@ -115,12 +115,12 @@ impl History {
     }
 
     /// The operations, with one entry each.
-    pub fn attempts(&self) -> &[Attempt] {
+    pub(crate) fn attempts(&self) -> &[Attempt] {
         &self.attempts
     }
 
     /// Whether the run recorded its start but not its end, in which case not everything was read.
-    pub fn is_cut_off(&self) -> bool {
+    pub(crate) fn is_cut_off(&self) -> bool {
         self.is_cut_off
     }
 }
@@ -182,9 +182,9 @@ pub struct HistoryBuilder {
 }
 
 /// The names of the first and the last event of a run of `ottla-fault`. No client performs them.
-pub const BEGIN: &str = "begin-run";
+pub(crate) const BEGIN: &str = "begin-run";
 /// See [`BEGIN`].
-pub const END: &str = "end-run";
+pub(crate) const END: &str = "end-run";
 
 impl HistoryBuilder {
     /// Adds the next event.

@@ -10,7 +10,7 @@ pub struct Name(String);
 
 impl Name {
     /// `None` unless EDN reads it as one token.
-    pub fn new(name: &str) -> Option<Self> {
+    pub(crate) fn new(name: &str) -> Option<Self> {
         is_name(name.as_bytes()).then(|| Self(name.to_owned()))
     }
 
@@ -24,7 +24,7 @@ impl Name {
     }
 
     /// The name without a colon.
-    pub fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 }

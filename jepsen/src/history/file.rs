@@ -20,7 +20,7 @@ pub enum Format {
 
 impl Format {
     /// The format that the file's extension indicates: `.edn` or `.jsonl`.
-    pub fn of(path: &Path) -> Option<Self> {
+    pub(crate) fn of(path: &Path) -> Option<Self> {
         match path.extension()?.to_str()? {
             "edn" => Some(Self::Edn),
             "jsonl" => Some(Self::JsonLines),
@@ -100,7 +100,7 @@ impl Reader<BufReader<File>> {
     ///
     /// # Errors
     /// [`ReadError::UnknownFormat`], or the operating system's error.
-    pub fn open(path: &Path) -> Result<Self, ReadError> {
+    pub(crate) fn open(path: &Path) -> Result<Self, ReadError> {
         let format = Format::of(path).ok_or(ReadError::UnknownFormat)?;
         let file = File::open(path).map_err(|source| ReadError::Open {
             path: path.to_owned(),
@@ -123,7 +123,7 @@ impl<R: BufRead> Reader<R> {
     }
 
     /// The line of the operation that was read last, from 1.
-    pub fn line(&self) -> u64 {
+    pub(crate) fn line(&self) -> u64 {
         self.line
     }
 
@@ -199,7 +199,7 @@ impl<W: Write> Writer<W> {
     }
 
     /// The sink, for a flush or a sync.
-    pub fn sink(&mut self) -> &mut W {
+    pub(crate) fn sink(&mut self) -> &mut W {
         &mut self.sink
     }
 }

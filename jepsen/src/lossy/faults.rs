@@ -24,9 +24,9 @@ const SLOW_SYNC: Duration = Duration::from_millis(600);
 const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 /// The prefix of the stderr line that reports where `hang-at` has stopped a thread.
-pub const HANGS_AT: &str = "disk: hangs at";
+pub(crate) const HANGS_AT: &str = "disk: hangs at";
 /// The prefix of the stderr line that reports a write that `full` has refused.
-pub const NO_SPACE: &str = "disk: no space for";
+pub(crate) const NO_SPACE: &str = "disk: no space for";
 
 /// The faults of one disk.
 #[derive(Debug)]

@@ -105,7 +105,7 @@ pub(super) const DAMAGE_KINDS: &[&str] = &[
 
 /// Counts by kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Counts {
+pub(crate) struct Counts {
     kinds: Vec<&'static str>,
     counts: BTreeMap<&'static str, u64>,
 }
@@ -151,7 +151,7 @@ impl Counts {
     }
 
     /// The kinds that never happened.
-    pub fn missing(&self) -> Vec<&'static str> {
+    pub(crate) fn missing(&self) -> Vec<&'static str> {
         let kinds = self.kinds.iter().copied();
         kinds.filter(|kind| self.of(kind) == 0).collect()
     }

@@ -355,7 +355,7 @@ impl World<'_> {
             let candidate = || u32::try_from(ids.next_u64() >> 32).unwrap_or_default();
             let sessions = &mut process.leading.sessions;
             let ask = served.request.session_ask();
-            session_id = sessions.create(now, &ask, &served.visit, candidate);
+            session_id = sessions.create(None, now, &ask, &served.visit, candidate);
         }
         let bytes = reads.iter().map(bytes_of).sum();
         let accepted = Accepted {

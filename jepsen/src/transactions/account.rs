@@ -29,7 +29,7 @@ const DISTURBANCES: [(Disturbance, &str); 2] = [
 
 /// How one transaction went, as its producer saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Account {
+pub(crate) struct Account {
     /// The producer's transaction version.
     pub version: TransactionVersion,
     /// How it ended.
@@ -44,7 +44,7 @@ pub struct Account {
 
 /// The protocol of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TransactionVersion {
+pub(crate) enum TransactionVersion {
     /// The producer adds partitions itself and keeps its epoch.
     One,
     /// KIP-890: the broker adds partitions, and each transaction has an epoch of its own.
@@ -53,7 +53,7 @@ pub enum TransactionVersion {
 
 /// How a transaction ended for its producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub(crate) enum End {
     /// The commit was acknowledged.
     Committed,
     /// The producer wanted to abort, and that was acknowledged.
@@ -72,7 +72,7 @@ pub enum End {
 
 /// A deliberate disturbance of an open transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Disturbance {
+pub(crate) enum Disturbance {
     /// Another producer was given a later epoch of its transactional id.
     Fenced,
     /// Its producer slept for longer than the transaction's timeout.
@@ -81,7 +81,7 @@ pub enum Disturbance {
 
 /// Offsets of an input partition, markers and aborted records included.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Consumed {
+pub(crate) struct Consumed {
     /// The partition.
     pub key: Key,
     /// From the offset that the group had committed to the one that is committed now.
@@ -90,7 +90,7 @@ pub struct Consumed {
 
 impl Account {
     /// The account of an operation; none if it is no transaction, or never ended.
-    pub fn of(attempt: &Attempt) -> Option<Self> {
+    pub(crate) fn of(attempt: &Attempt) -> Option<Self> {
         let field = |wanted: &str| {
             let mut fields = attempt.fields.iter();
             fields.find_map(|(name, datum)| (name.as_str() == wanted).then_some(datum))
@@ -118,7 +118,7 @@ impl Account {
     }
 
     /// Encodes the account as the notes of an operation.
-    pub fn notes(&self) -> Vec<Note> {
+    pub(crate) fn notes(&self) -> Vec<Note> {
         let version = match self.version {
             TransactionVersion::One => 1,
             TransactionVersion::Two => 2,

@@ -13,7 +13,7 @@ use crate::log::{Anomaly, Class, Evidence};
 
 /// The high watermark and the last stable offset that a key's leader reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Look {
+pub(crate) struct Look {
     /// The key.
     pub key: Key,
     /// The leader epoch that the requests named.
@@ -26,14 +26,14 @@ pub struct Look {
 
 impl Look {
     /// The action for the history: the request if `look` is `None`, and otherwise its answer.
-    pub fn action(look: Option<Self>) -> Action {
+    pub(crate) fn action(look: Option<Self>) -> Action {
         let numbers =
             |look: Self| Datum::of_naturals([look.key.0, look.epoch, look.end.0, look.stable.0]);
         Action::Other(Name::literal(OFFSETS), look.map_or(Datum::Nil, numbers))
     }
 
     /// Whether all transactions that were open at the start of the look have ended.
-    pub fn is_settled(self) -> bool {
+    pub(crate) fn is_settled(self) -> bool {
         self.stable >= self.end
     }
 

@@ -25,7 +25,7 @@ use crate::transactions::Consumed;
 /// The assignor of each group, in the order of the levels.
 const ASSIGNORS: [Assignor; 3] = [Assignor::Range, Assignor::Uniform, Assignor::RoundRobin];
 /// The number of levels, including the source. A run needs at least this many keys and threads.
-pub const PARTS: usize = 1 + ASSIGNORS.len();
+pub(crate) const PARTS: usize = 1 + ASSIGNORS.len();
 /// The most values that the source sends to one key in a transaction.
 const BATCH_MAX: u64 = 40;
 /// The percentage of transactions in which a member falls silent, and the time by which that
@@ -37,7 +37,7 @@ const LIFE_MAX: u64 = 100;
 
 /// A client thread: the first writes the source, and the others are members of the groups in turn.
 #[derive(Debug)]
-pub struct Worker {
+pub(crate) struct Worker {
     process: Process,
     producer: Producer,
     /// None for the source.
@@ -64,7 +64,7 @@ fn levels(keys: &[Key]) -> Levels {
 
 impl Worker {
     /// One of at least [`PARTS`] threads over at least as many keys.
-    pub fn new(run: &Rc<dyn Run>, thread: Thread, keys: &[Key], rng: Rng) -> Self {
+    pub(crate) fn new(run: &Rc<dyn Run>, thread: Thread, keys: &[Key], rng: Rng) -> Self {
         let process = Process::new(run, thread);
         let levels = levels(keys);
         let level = match usize::try_from(thread.number).unwrap_or(0) {
@@ -92,7 +92,7 @@ impl Worker {
     }
 
     /// Runs at most one transaction.
-    pub async fn step(&mut self) {
+    pub(crate) async fn step(&mut self) {
         if self.rng.chance(10) {
             let key = self.output[self.rng.index(self.output.len())];
             self.process.look(key).await;
@@ -254,7 +254,7 @@ fn sends(batches: &[Batch], bases: &[Offset]) -> Action {
 
 /// After the faults: the source commits once more, one member of each level copies the rest, and
 /// `reader` reads everything. Each of the three parts may take `within`.
-pub async fn finish(
+pub(crate) async fn finish(
     mut workers: Vec<Worker>,
     run: &Rc<dyn Run>,
     reader: Thread,

@@ -18,7 +18,7 @@ const PARTS_MAX: u64 = 5;
 
 /// A client thread.
 #[derive(Debug)]
-pub struct Worker {
+pub(crate) struct Worker {
     process: Process,
     producer: Producer,
     keys: Vec<Key>,
@@ -27,7 +27,7 @@ pub struct Worker {
 
 impl Worker {
     /// Creates a worker that reads all keys from their beginnings.
-    pub fn new(run: &Rc<dyn Run>, thread: Thread, keys: &[Key], rng: Rng) -> Self {
+    pub(crate) fn new(run: &Rc<dyn Run>, thread: Thread, keys: &[Key], rng: Rng) -> Self {
         let mut process = Process::new(run, thread);
         process.assign(keys.iter().map(|key| (*key, 0)).collect());
         Self {
@@ -39,7 +39,7 @@ impl Worker {
     }
 
     /// One operation.
-    pub async fn step(&mut self) {
+    pub(crate) async fn step(&mut self) {
         let key = self.any_key();
         match self.rng.below(100) {
             0..20 => drop(self.process.look(key).await),
@@ -112,7 +112,7 @@ impl Worker {
 
 /// After the faults: every worker commits once more, on all keys, and `reader` reads everything.
 /// Each part may take `within`.
-pub async fn finish(
+pub(crate) async fn finish(
     workers: Vec<Worker>,
     run: &Rc<dyn Run>,
     reader: Thread,

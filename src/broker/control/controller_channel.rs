@@ -102,7 +102,7 @@ pub trait Carry: fmt::Debug + Send + Sync {
 
 /// Why the controller did not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unanswered {
+pub(crate) enum Unanswered {
     /// No controller was reached before the timeout, or before this node began to shut down. The
     /// request had no effect.
     #[error("the controller is unreachable")]
@@ -129,7 +129,7 @@ pub enum Unanswered {
 
 /// The controller's answer to a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answered {
+pub(crate) struct Answered {
     /// The version of the controller's metadata when it answered.
     pub version: ImageVersion,
     /// The encoded response. It includes the response header for a forwarded client request, but
@@ -139,7 +139,7 @@ pub struct Answered {
 
 /// A client's request to forward to the controller.
 #[derive(Clone, Debug)]
-pub struct ClientRequest {
+pub(crate) struct ClientRequest {
     /// The listener on which the request arrived.
     pub listener: Arc<str>,
     /// The client's principal.
@@ -206,7 +206,7 @@ impl ControllerChannel {
 
     /// From now on, calls fail without retrying if they reach no controller. Call this at shutdown,
     /// when too few nodes may be left to elect a controller.
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.0.is_stopping.store(true, Ordering::Relaxed);
     }
 
@@ -221,7 +221,7 @@ impl ControllerChannel {
     /// # Errors
     /// [`Unanswered`] if the request cannot be sent, or the controller gives no usable answer
     /// within the timeout `within`.
-    pub async fn ask<R: ControllerRequest>(
+    pub(crate) async fn ask<R: ControllerRequest>(
         &self,
         request: &R,
         within: Duration,
@@ -243,7 +243,7 @@ impl ControllerChannel {
     /// # Errors
     /// [`Unanswered`] if the controller gives no usable answer in time. `Unanswered::Mine` means
     /// that this node is the controller.
-    pub async fn forward(
+    pub(crate) async fn forward(
         &self,
         request: ClientRequest,
         within: Duration,

@@ -171,17 +171,17 @@ impl Life {
     }
 
     /// The current state.
-    pub const fn state(&self) -> State {
+    pub(crate) const fn state(&self) -> State {
         self.state
     }
 
     /// Notes whether the controller has yet to answer a report of a replica's directory.
-    pub const fn set_reporting_directories(&mut self, is_reporting: bool) {
+    pub(crate) const fn set_reporting_directories(&mut self, is_reporting: bool) {
         self.is_reporting_directories = is_reporting;
     }
 
     /// When the next [`Event::Tick`] is due, or `None` if nothing is scheduled.
-    pub fn next_deadline(&self) -> Option<MonoMillis> {
+    pub(crate) fn next_deadline(&self) -> Option<MonoMillis> {
         if self.state == State::ShuttingDown {
             return None;
         }

@@ -52,7 +52,7 @@ pub(crate) fn quorum_endpoint(member: &Member) -> Option<(String, u16)> {
 ///
 /// Only the Raft leader knows which controller-only nodes are running. Any other node considers
 /// only itself and the unfenced brokers.
-pub fn awaited_voters(quorum: &Metrics, image: &MetadataImage) -> Vec<BrokerId> {
+pub(crate) fn awaited_voters(quorum: &Metrics, image: &MetadataImage) -> Vec<BrokerId> {
     let votes = |id| {
         quorum
             .voter_sets

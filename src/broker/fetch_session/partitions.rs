@@ -72,7 +72,7 @@ pub struct Place(usize);
 
 /// The offsets of a partition in a fetch response, as on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Offsets {
+pub(crate) struct Offsets {
     /// The high watermark, or -1.
     pub high_watermark: i64,
     /// The last stable offset, or -1.
@@ -170,7 +170,7 @@ impl Default for Partitions {
 
 impl Partitions {
     /// The number of partitions, including the idle ones that fetches skip.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.places.len()
     }
 

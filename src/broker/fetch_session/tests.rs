@@ -85,7 +85,7 @@ fn create_session(
     ask: &SessionAsk,
     candidate: impl FnMut() -> u32,
 ) -> i32 {
-    cache.create(now, ask, &Visit::first(ask), candidate)
+    cache.create(None, now, ask, &Visit::first(ask), candidate)
 }
 
 /// Returns a cache with one session over `partitions`, and the session's id.
@@ -101,7 +101,7 @@ fn cache_with_session(partitions: &[i32]) -> (SessionCache, i32) {
     for partition in partitions {
         store_answer(&visit, *partition, &result_without_records());
     }
-    let id = cache.create(at_second(0), &first, &visit, sequential_ids());
+    let id = cache.create(None, at_second(0), &first, &visit, sequential_ids());
     assert!(id > 0);
     (cache, id)
 }
@@ -669,7 +669,7 @@ fn create_sessions_until_refused(
 ) -> usize {
     let first = session_request(0, 0, &[0]);
     let create = |_: &usize| {
-        cache.create_within_client_memory_limit(
+        cache.create(
             Some(holder),
             now,
             &first,

@@ -7,15 +7,15 @@ use ottla_coordinator::group::request::Sight;
 
 use super::context::Context;
 use super::partitions::{self, PartitionLookupError, TopicNameOrId};
-pub use ottla_metadata::acl::Operation;
+pub(crate) use ottla_metadata::acl::Operation;
 use ottla_metadata::{MetadataImage, TopicImage};
 use ottla_security::access::Access;
 use ottla_security::authorizer::Caller;
-pub use ottla_security::authorizer::Resource;
+pub(crate) use ottla_security::authorizer::Resource;
 use ottla_wire::error_code::ErrorCode;
 
 /// The ACL operations that apply to a group.
-pub const GROUP_OPERATIONS: &[Operation] = &[
+pub(crate) const GROUP_OPERATIONS: &[Operation] = &[
     Operation::Read,
     Operation::Delete,
     Operation::Describe,
@@ -35,7 +35,7 @@ const CLUSTER_OPERATIONS: &[Operation] = &[
 ];
 
 /// The ACL operations that apply to a topic.
-pub const TOPIC_OPERATIONS: &[Operation] = &[
+pub(crate) const TOPIC_OPERATIONS: &[Operation] = &[
     Operation::Read,
     Operation::Write,
     Operation::Create,
@@ -73,7 +73,7 @@ fn judge(
 }
 
 /// Whether the principal may do `operation` to `resource`. A denial is logged.
-pub fn authorize(cx: &Context, operation: Operation, resource: Resource<'_>) -> bool {
+pub(crate) fn authorize(cx: &Context, operation: Operation, resource: Resource<'_>) -> bool {
     let is_allowed = judge(cx, operation, resource, Access::authorize);
     if !is_allowed {
         cx.note_unauthorized();
@@ -83,7 +83,7 @@ pub fn authorize(cx: &Context, operation: Operation, resource: Resource<'_>) -> 
 
 /// Like `authorize`, but a denial is not logged. Use it to filter a listing, or when another
 /// permission would also suffice.
-pub fn permits(cx: &Context, operation: Operation, resource: Resource<'_>) -> bool {
+pub(crate) fn permits(cx: &Context, operation: Operation, resource: Resource<'_>) -> bool {
     judge(cx, operation, resource, Access::permits)
 }
 
@@ -116,13 +116,13 @@ pub(crate) fn find_allowed_topic<'i>(
 
 /// Whether an authorizer is configured. If so, different principals may get different responses to
 /// the same request.
-pub fn has_authorizer(cx: &Context) -> bool {
+pub(crate) fn has_authorizer(cx: &Context) -> bool {
     cx.broker.security.access.has_authorizer()
 }
 
 /// A filter with which the group coordinator checks whether the principal may describe a topic.
 /// `None` without an authorizer.
-pub fn sight(cx: &Context) -> Option<Sight> {
+pub(crate) fn sight(cx: &Context) -> Option<Sight> {
     has_authorizer(cx).then(|| {
         let security = cx.broker.security.clone();
         let principal = cx.connection.principal.clone();
@@ -144,7 +144,7 @@ pub fn sight(cx: &Context) -> Option<Sight> {
 
 /// The bit set of the principal's authorized operations on the cluster. It is empty if the
 /// principal may not describe the cluster.
-pub fn cluster_operations(cx: &Context) -> i32 {
+pub(crate) fn cluster_operations(cx: &Context) -> i32 {
     if permits(cx, Operation::Describe, Resource::Cluster) {
         allowed_operations(cx, Resource::Cluster, CLUSTER_OPERATIONS)
     } else {
@@ -153,7 +153,7 @@ pub fn cluster_operations(cx: &Context) -> i32 {
 }
 
 /// Whether there is any topic that the principal may write to.
-pub fn may_write_any_topic(cx: &Context) -> bool {
+pub(crate) fn may_write_any_topic(cx: &Context) -> bool {
     let groups = cx.connection.groups();
     cx.broker
         .security
@@ -163,7 +163,11 @@ pub fn may_write_any_topic(cx: &Context) -> bool {
 
 /// Checks which of `operations` the principal may perform on `resource`. Returns a bit set, indexed
 /// by Kafka's operation codes.
-pub fn allowed_operations(cx: &Context, resource: Resource<'_>, operations: &[Operation]) -> i32 {
+pub(crate) fn allowed_operations(
+    cx: &Context,
+    resource: Resource<'_>,
+    operations: &[Operation],
+) -> i32 {
     let allowed = operations
         .iter()
         .filter(|operation| permits(cx, **operation, resource));

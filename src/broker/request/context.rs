@@ -164,7 +164,7 @@ impl UnconfirmedBatch {
 
 /// The context in which a handler serves one request.
 #[derive(Clone, Debug)]
-pub struct Context {
+pub(crate) struct Context {
     /// The state that all of the node's requests share.
     pub broker: Arc<Broker>,
     /// The state of the thread on which the handler runs.

@@ -15,7 +15,7 @@ use ottla_wire::error_code::ErrorCode;
 use crate::fetch_session::SessionError;
 
 /// An error that a response reports with one of the protocol's error codes.
-pub trait ToErrorCode {
+pub(crate) trait ToErrorCode {
     /// The code that the client receives.
     fn code(&self) -> ErrorCode;
 }

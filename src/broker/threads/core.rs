@@ -48,7 +48,7 @@ impl Core {
     }
 
     /// Wakes `waker` at `deadline`, unless the returned timer is dropped first.
-    pub fn timer(self: &Rc<Self>, deadline: MonoMillis, waker: Waker) -> Timer {
+    pub(crate) fn timer(self: &Rc<Self>, deadline: MonoMillis, waker: Waker) -> Timer {
         let mut timers = self.timers.borrow_mut();
         let before = timers.next_wake_up();
         let id = timers.set(deadline, waker);
@@ -64,7 +64,7 @@ impl Core {
 
 /// A handle to a timer from `Core::timer`. Dropping the handle cancels the timer.
 #[derive(Debug)]
-pub struct Timer {
+pub(crate) struct Timer {
     core: Rc<Core>,
     id: TimerId,
 }

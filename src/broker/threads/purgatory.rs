@@ -56,7 +56,7 @@ pub struct Purgatory {
 
 impl Purgatory {
     /// Creates a purgatory for at most `place_count` fetches.
-    pub fn new(place_count: usize) -> Arc<Self> {
+    pub(crate) fn new(place_count: usize) -> Arc<Self> {
         Arc::new(Self {
             parked: AtomicUsize::new(0),
             place_count,

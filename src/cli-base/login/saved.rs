@@ -31,7 +31,7 @@ const RETRY_AFTER_MS: i64 = 2_000;
 const MARGIN_MS: i64 = 1_000;
 
 #[derive(Clone)]
-pub struct SavedLogin {
+pub(crate) struct SavedLogin {
     profile: String,
     own: ConsoleUrl,
     trust: Option<Trust>,
@@ -77,7 +77,7 @@ fn now_ms() -> i64 {
 }
 
 impl SavedLogin {
-    pub fn of(profile: &Profile) -> Result<Self> {
+    pub(crate) fn of(profile: &Profile) -> Result<Self> {
         let name = profile.name();
         let own = known::own(profile).with_context(|| {
             format!("profile {name} has no login: sign in with `ottla login URL`")
@@ -97,14 +97,14 @@ impl SavedLogin {
     }
 
     /// The saved token, unless it has expired.
-    pub fn valid_token(&self) -> Option<Secret> {
+    pub(crate) fn valid_token(&self) -> Option<Secret> {
         let kept = self.read().ok().flatten().filter(Kept::is_valid)?;
         Some(kept.token.into())
     }
 
     /// A valid token, for a process that may exit at any moment. Another process renews it if it has
     /// expired, so that the answer is saved in any case.
-    pub fn token_in_a_hurry(&self) -> Option<Secret> {
+    pub(crate) fn token_in_a_hurry(&self) -> Option<Secret> {
         self.valid_token().or_else(|| {
             let mut renewal = Command::new(std::env::current_exe().ok()?);
             renewal.args(["login", "--print-token", "--profile", &self.profile]);
@@ -146,7 +146,7 @@ impl SavedLogin {
     }
 
     /// A valid token. It is renewed after half of its lifetime.
-    pub fn token(&self) -> Result<Secret, Shortage> {
+    pub(crate) fn token(&self) -> Result<Secret, Shortage> {
         let mut kept = self.read_present()?;
         let mut failure = None;
         if kept.is_due() {

@@ -54,7 +54,7 @@ impl LoginFiles {
     }
 
     /// Only `ottla login` writes a renewal. Without one, a token's file may be the user's own.
-    pub fn remove_tokens(&self) -> Result<()> {
+    pub(crate) fn remove_tokens(&self) -> Result<()> {
         if self.renewal.exists() {
             remove(&self.token)?;
         }
@@ -165,7 +165,7 @@ impl Store {
         })
     }
 
-    pub fn load_if_present(&self, name: &str) -> Result<Option<Profile>> {
+    pub(crate) fn load_if_present(&self, name: &str) -> Result<Option<Profile>> {
         let exists = self.file(name)?.exists();
         exists.then(|| self.load(name)).transpose()
     }

@@ -21,7 +21,7 @@ pub(super) const DIRECTIVES: &str = "%t topic, %p partition, %o offset, %k key, 
 
 /// One record, ready to be printed.
 #[derive(Clone, Debug)]
-pub struct Shown<'a> {
+pub(crate) struct Shown<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub offset: i64,

@@ -13,7 +13,7 @@ use super::decoding::{Reading, Side};
 use super::format::Shown;
 
 /// One record as one line of JSON.
-pub fn write_json(record: &Shown<'_>, out: &mut impl Write) -> io::Result<()> {
+pub(crate) fn write_json(record: &Shown<'_>, out: &mut impl Write) -> io::Result<()> {
     serde_json::to_writer(&mut *out, &json_of(record))?;
     out.write_all(b"\n")
 }

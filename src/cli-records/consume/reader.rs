@@ -53,7 +53,7 @@ pub(super) enum Step {
     Moved(i64),
 }
 
-pub struct Reader {
+pub(crate) struct Reader {
     client: Client,
     isolation: Isolation,
     names: Vec<String>,
@@ -143,7 +143,7 @@ impl Reader {
     }
 
     /// Like `run`, but passes the records to `each` instead of printing them.
-    pub async fn observe(
+    pub(crate) async fn observe(
         self,
         limit: Option<u64>,
         each: impl FnMut(&Shown<'_>) + 'static,

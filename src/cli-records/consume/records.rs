@@ -94,7 +94,7 @@ pub(super) fn for_each_record(
 }
 
 /// The keys that are not empty, up to any damage.
-pub fn keys_in(topic: &str, data: &PartitionData<'_>) -> Vec<Vec<u8>> {
+pub(crate) fn keys_in(topic: &str, data: &PartitionData<'_>) -> Vec<Vec<u8>> {
     let mut keys = Vec::new();
     let records = super::printer::bytes_of(data);
     let _ = for_each_record(

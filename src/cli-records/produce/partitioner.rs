@@ -11,7 +11,7 @@ use ottla_client::partition_of_key;
 
 /// How partitions are chosen when the user names none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum Partitioner {
+pub(crate) enum Partitioner {
     /// Hash the key as the Java client does; records without a key are treated as with `sticky`
     #[default]
     Murmur2,
@@ -74,7 +74,7 @@ impl Chooser {
 }
 
 /// The partition that librdkafka chooses for a key that is not empty.
-pub fn crc32_partition(key: &[u8], partition_count: u32) -> u32 {
+pub(crate) fn crc32_partition(key: &[u8], partition_count: u32) -> u32 {
     crc32fast::hash(key) % partition_count
 }
 

@@ -18,7 +18,7 @@ use ottla_storage::{ProducerEpoch, ProducerId, Sequence};
 
 /// When a batch is closed, and how it is written.
 #[derive(Clone, Copy, Debug)]
-pub struct Shape {
+pub(crate) struct Shape {
     /// Bytes of records at which a batch is full.
     pub size: usize,
     pub linger: Duration,

@@ -8,7 +8,7 @@ use serde::Serialize;
 use ottla_cli_base::output::{Report, Table, optional};
 
 #[derive(Debug, Serialize)]
-pub struct Summary {
+pub(crate) struct Summary {
     topic: String,
     /// Records read from the input.
     records: usize,
@@ -85,7 +85,7 @@ impl Summary {
         self.refusal.as_deref()
     }
 
-    pub fn read_count(&self) -> usize {
+    pub(crate) fn read_count(&self) -> usize {
         self.records
     }
 

@@ -25,7 +25,7 @@ const ODDS_MIN: u64 = 1000;
 
 /// What the user can find out about a topic's cleanup policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Compaction {
+pub(crate) enum Compaction {
     On,
     /// The user may read the records, but not the settings.
     Unknown,
@@ -111,7 +111,7 @@ pub(super) async fn choose(client: &Client, topic: &String) -> Partitioner {
 }
 
 /// Asks for the user's permissions first, because a denied request would be logged.
-pub async fn compaction(client: &mut Client, topic: &String) -> Compaction {
+pub(crate) async fn compaction(client: &mut Client, topic: &String) -> Compaction {
     let operations = permitted_operations(client, topic).await.unwrap_or(0);
     let may = |operation| access::includes(operations, operation);
     if !may(Operation::Read) {

@@ -35,7 +35,7 @@ const REQUEST_SIZE_MAX: usize = 4 * 1024 * 1024;
 const SIGNAL_WITHIN: Duration = Duration::from_millis(100);
 
 /// Supplies the records to send, and receives their outcomes.
-pub trait Source {
+pub(crate) trait Source {
     type Chunk;
     /// Uncompressed bytes that may wait in memory.
     const BUFFERED_SIZE_MAX: usize;
@@ -56,7 +56,7 @@ pub trait Source {
 
 /// How records are sent.
 #[derive(Clone, Debug)]
-pub struct Sending {
+pub(crate) struct Sending {
     pub topic: String,
     /// Whether to suppress the message that the topic was created.
     pub is_quiet: bool,
@@ -71,7 +71,7 @@ pub struct Sending {
     pub transaction: Option<TransactionOptions>,
 }
 
-pub struct Sender {
+pub(crate) struct Sender {
     client: Client,
     sending: Sending,
     metadata: Metadata,
@@ -86,7 +86,7 @@ pub struct Sender {
 
 impl Sender {
     /// Looks up the topic, which the broker may create, and registers the producer.
-    pub async fn start(mut client: Client, sending: Sending) -> Result<Self> {
+    pub(crate) async fn start(mut client: Client, sending: Sending) -> Result<Self> {
         let metadata = find_topic(&mut client, &sending.topic, sending.is_quiet).await?;
         let count = metadata.existing(&sending.topic)?.partition_count();
         if let Some(partition) = sending.partition
@@ -132,7 +132,7 @@ impl Sender {
 
     /// Sends all input, then waits for every response. The summary counts the acknowledged records
     /// even if this returns an error.
-    pub async fn run<S: Source>(&mut self, source: &mut S) -> Result<()> {
+    pub(crate) async fn run<S: Source>(&mut self, source: &mut S) -> Result<()> {
         let mut stops = if self.transaction.is_some() {
             Stops::listen()
         } else {
@@ -192,11 +192,11 @@ impl Sender {
         )
     }
 
-    pub fn into_summary(self) -> Summary {
+    pub(crate) fn into_summary(self) -> Summary {
         self.summary
     }
 
-    pub fn summary(&self) -> &Summary {
+    pub(crate) fn summary(&self) -> &Summary {
         &self.summary
     }
 
@@ -206,7 +206,7 @@ impl Sender {
     }
 
     /// Queues a record, and returns its partition.
-    pub fn push(&mut self, record: &NewRecord<'_>, now: MonoMillis) -> Result<i32> {
+    pub(crate) fn push(&mut self, record: &NewRecord<'_>, now: MonoMillis) -> Result<i32> {
         let mut chosen = || self.chooser.choose(record.key, rand::random());
         let partition = match self.sending.partition {
             Some(partition) => partition,
@@ -237,7 +237,7 @@ impl Sender {
     }
 
     /// Records without a key go to another partition from now on.
-    pub fn move_on_from(&mut self, partition: i32) {
+    pub(crate) fn move_on_from(&mut self, partition: i32) {
         self.chooser
             .batch_filled(partition.unsigned_abs(), rand::random());
     }

@@ -18,7 +18,7 @@ const UNKNOWN: &str =
 
 /// The transaction options from the command line.
 #[derive(Clone, Debug)]
-pub struct TransactionOptions {
+pub(crate) struct TransactionOptions {
     pub id: String,
     pub timeout: Duration,
 }

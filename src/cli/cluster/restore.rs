@@ -4,9 +4,8 @@ mod report;
 
 use anyhow::{Result, ensure};
 use ottla_cli_base::output::print_with;
-pub use ottla_client::offline::restore::{
-    BackupContent, FoundBackup, Progress, RestoreOutcome, RestoreReport, RestoreRequest,
-    RestoredTopic,
+pub(crate) use ottla_client::offline::restore::{
+    FoundBackup, Progress, RestoreOutcome, RestoreReport, RestoreRequest,
 };
 
 use ottla_cli_base::output::OutputFormat;

@@ -8,9 +8,8 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use ottla_cli_base::output::print_with;
 use ottla_client::HostPort;
-pub use ottla_client::offline::recovery::{
-    Execute, Inventory, ListedLog, Plan, Position, RecoveryReport, RecoveryRequest,
-    TopicPartitions, UnknownLogs,
+pub(crate) use ottla_client::offline::recovery::{
+    Execute, Plan, Position, RecoveryReport, RecoveryRequest,
 };
 
 use ottla_cli_base::consequences::{self, Loss};
@@ -63,7 +62,7 @@ pub(crate) struct Options {
 }
 
 /// Reads a stopped node, and prepares its recovery without changing anything.
-pub type Prepare<'a> = &'a dyn Fn(RecoveryRequest) -> Result<(RecoveryReport, Execute)>;
+pub(crate) type Prepare<'a> = &'a dyn Fn(RecoveryRequest) -> Result<(RecoveryReport, Execute)>;
 
 pub(crate) fn run(options: Options, server: &Server<'_>) -> Result<()> {
     let mut survivors = Vec::new();

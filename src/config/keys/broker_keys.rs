@@ -60,7 +60,7 @@ pub fn all() -> Vec<ConfigKey> {
 keys! {
     /// The broker keys that ottla acts on, by name, apart from those in [`security_keys`],
     /// [`remote_keys`], [`registry_keys`] and [`share_keys`].
-    pub static BROKER_KEYS: &[ConfigKey];
+    pub(crate) static BROKER_KEYS: &[ConfigKey];
 
     pub(crate) ADVERTISED_LISTENERS = key("advertised.listeners", Kind::List)
         .doc("The addresses that the broker advertises to clients, one for each listener. By default, it advertises the \

@@ -19,7 +19,7 @@ impl NodeConfig {
 
     /// The listeners that anybody on the network can use without a login. Empty if `open.to.all`
     /// confirms that this is intended.
-    pub fn open_listeners(&self) -> Vec<String> {
+    pub(crate) fn open_listeners(&self) -> Vec<String> {
         if self.values.text(security_keys::OPEN_TO_ALL.name) == Some("true") {
             return Vec::new();
         }

@@ -27,7 +27,7 @@ impl Draw {
     }
 
     /// 64 random bits.
-    pub fn bits(&mut self) -> u64 {
+    pub(crate) fn bits(&mut self) -> u64 {
         let [a, b, c, d] = self.state;
         let result = b.wrapping_mul(5).rotate_left(7).wrapping_mul(9);
         let c = c ^ a;
@@ -37,12 +37,12 @@ impl Draw {
     }
 
     /// 128 random bits.
-    pub fn wide_bits(&mut self) -> u128 {
+    pub(crate) fn wide_bits(&mut self) -> u128 {
         (u128::from(self.bits()) << 64) | u128::from(self.bits())
     }
 
     /// A random index into a list of `len` items, or 0 if the list is empty.
-    pub fn position(&mut self, len: usize) -> usize {
+    pub(crate) fn position(&mut self, len: usize) -> usize {
         let len = len as u64;
         // The modulo bias is at most `len` / 2^64, which is negligible.
         self.bits()
@@ -52,7 +52,7 @@ impl Draw {
     }
 
     /// Puts the items in a random order.
-    pub fn shuffle<T>(&mut self, items: &mut [T]) {
+    pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.position(last + 1));
         }

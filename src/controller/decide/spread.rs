@@ -33,7 +33,7 @@ const CONCURRENT_MOVES_MAX: usize = 8;
 
 /// Whether `balance.enable` is true, so that the controller spreads replicas evenly over the
 /// brokers.
-pub fn spreads_replicas(fixed: &StaticConfig, image: &MetadataImage) -> bool {
+pub(crate) fn spreads_replicas(fixed: &StaticConfig, image: &MetadataImage) -> bool {
     let layers = Layers {
         cluster: image.cluster_overrides(),
         ..Layers::of_static(fixed)
@@ -83,7 +83,7 @@ pub(super) fn start_automatic_moves(
 ///
 /// # Errors
 /// Returns an error that names a partition for which too few brokers remain.
-pub fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
+pub(crate) fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsError> {
     if !image.leaving().any(|id| image.has_any_replica(id)) {
         return Ok(());
     }

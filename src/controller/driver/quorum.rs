@@ -164,26 +164,3 @@ pub trait QuorumView: std::fmt::Debug + Send + Sync {
         Box::pin(async { Err(OrderError::NotLeader) })
     }
 }
-
-/// A read-only `QuorumView` of a real Raft node.
-pub struct RaftView(pub Raft);
-
-impl std::fmt::Debug for RaftView {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RaftView").finish_non_exhaustive()
-    }
-}
-
-impl QuorumView for RaftView {
-    fn metrics(&self) -> ottla_raft::Metrics {
-        self.0.metrics()
-    }
-
-    fn leader(&self) -> Option<BrokerId> {
-        self.0.leader().and_then(to_broker_id)
-    }
-
-    fn write_age(&self) -> Duration {
-        self.0.write_age()
-    }
-}

@@ -36,7 +36,7 @@ impl<K: Clone + Ord> Deadlines<K> {
     }
 
     /// Removes the deadline of `key`.
-    pub fn cancel(&mut self, key: &K) {
+    pub(crate) fn cancel(&mut self, key: &K) {
         if let Some(at) = self.at.remove(key) {
             self.by_time.remove(&(at, key.clone()));
         }
@@ -61,7 +61,7 @@ impl<K: Clone + Ord> Deadlines<K> {
     }
 
     /// Removes and returns the key with the earliest deadline, if that deadline has been reached.
-    pub fn pop_due(&mut self, now: MonoMillis) -> Option<K> {
+    pub(crate) fn pop_due(&mut self, now: MonoMillis) -> Option<K> {
         if self.next()? > now {
             return None;
         }

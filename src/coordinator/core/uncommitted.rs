@@ -72,7 +72,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
     }
 
     /// The number of records in all uncommitted batches.
-    pub fn record_count(&self) -> usize {
+    pub(crate) fn record_count(&self) -> usize {
         self.record_count
     }
 
@@ -122,7 +122,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
     }
 
     /// The requests that are waiting for the batch `id` to be committed.
-    pub fn waiters_mut(&mut self, id: BatchId) -> impl Iterator<Item = &mut Waiter> {
+    pub(crate) fn waiters_mut(&mut self, id: BatchId) -> impl Iterator<Item = &mut Waiter> {
         self.waiters.get_mut(&id).into_iter().flatten()
     }
 

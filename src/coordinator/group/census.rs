@@ -49,11 +49,7 @@ pub struct Candidate {
     pub offset_count: usize,
 }
 
-impl Candidate {
-    pub fn has_members(&self) -> bool {
-        self.class == LagMetricsPriority::WithMembers
-    }
-}
+impl Candidate {}
 
 /// A summary of one coordinator's groups, for the metrics.
 #[derive(Clone, Debug, Default)]

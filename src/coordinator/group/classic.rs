@@ -49,12 +49,12 @@ mod sync;
 mod tests;
 mod votes;
 
-pub use self::member::ClassicMember;
+pub(crate) use self::member::ClassicMember;
 pub use self::subscription::Subscribed;
 pub(super) use self::votes::Votes;
 
 /// The protocol type of consumers, as opposed to Kafka Connect's workers and other users of groups.
-pub const CONSUMER: &str = "consumer";
+pub(crate) const CONSUMER: &str = "consumer";
 
 /// The timers of a classic group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,7 +110,7 @@ impl ClassicGroup {
 
     /// Rebuilds a group from its record. The caller must [start](Self::start) the group once the
     /// whole log is replayed.
-    pub fn restored(id: GroupId, value: ClassicValue) -> Self {
+    pub(crate) fn restored(id: GroupId, value: ClassicValue) -> Self {
         let mut group = Self::new(id);
         group.has_log_record = true;
         group.state_since = value.state_since;
@@ -151,12 +151,12 @@ impl ClassicGroup {
     }
 
     /// The deadline of the next timer.
-    pub fn next_deadline(&self) -> Option<MonoMillis> {
+    pub(crate) fn next_deadline(&self) -> Option<MonoMillis> {
         self.timers.next()
     }
 
     /// The current generation id.
-    pub fn generation(&self) -> i32 {
+    pub(crate) fn generation(&self) -> i32 {
         self.generation
     }
 
@@ -168,7 +168,7 @@ impl ClassicGroup {
 
     /// Whether the group can be dropped from memory: it has no members, no pending members and no
     /// record in the log. The caller must check for offsets separately.
-    pub fn is_forgettable(&self) -> bool {
+    pub(crate) fn is_forgettable(&self) -> bool {
         self.is_empty() && self.members.pending_count() == 0 && !self.has_log_record
     }
 
@@ -202,7 +202,7 @@ impl ClassicGroup {
     }
 
     /// The number of members, and the generation.
-    pub fn size_and_epoch(&self) -> (usize, i32) {
+    pub(crate) fn size_and_epoch(&self) -> (usize, i32) {
         (self.members.len(), self.generation)
     }
 

@@ -43,7 +43,7 @@ use super::record::{ConsumerEpochValue, Fact, Record};
 use super::{heap, pace};
 use crate::core::deadlines::Deadlines;
 
-pub use convert::check_upgrade;
+pub(crate) use convert::check_upgrade;
 pub use heartbeat::check;
 pub use offsets::MayCommit;
 
@@ -135,7 +135,7 @@ impl ConsumerGroup {
 
     /// Whether the group has no durable state, because none has been written yet or the group has
     /// been deleted.
-    pub fn is_nothing(&self) -> bool {
+    pub(crate) fn is_nothing(&self) -> bool {
         self.durable_state.has_no_records()
     }
 
@@ -151,20 +151,20 @@ impl ConsumerGroup {
 
     /// Records that topics may have been created, deleted or expanded. The next heartbeat checks
     /// whether this affects the group.
-    pub const fn metadata_changed(&mut self) {
+    pub(crate) const fn metadata_changed(&mut self) {
         self.are_topics_stale = true;
         self.cached_topics_hash = None;
         self.pattern_refresh.is_due = true;
     }
 
     /// The time at which [`ConsumerGroup::tick`] must be called next.
-    pub fn next_deadline(&self) -> Option<MonoMillis> {
+    pub(crate) fn next_deadline(&self) -> Option<MonoMillis> {
         self.timers.next().map(|at| at.max(self.next_removals_at))
     }
 
     /// Removes the members that have missed a deadline. One call removes a limited number, and
     /// leaves the rest for a later call.
-    pub fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    pub(crate) fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         let mut late = Vec::new();
         while let Some((id, timer)) = self.timers.pop_due(cx.now) {
             let why = match timer {
@@ -208,7 +208,7 @@ impl ConsumerGroup {
     ///
     /// # Errors
     /// [`GroupError::NonEmptyGroup`] if the group has members.
-    pub fn check_delete(&self) -> Result<(), GroupError> {
+    pub(crate) fn check_delete(&self) -> Result<(), GroupError> {
         if self.is_empty() {
             Ok(())
         } else {
@@ -217,7 +217,7 @@ impl ConsumerGroup {
     }
 
     /// The tombstones that delete the group, in the order in which they must be written.
-    pub fn tombstones(&self) -> Vec<Fact> {
+    pub(crate) fn tombstones(&self) -> Vec<Fact> {
         self.durable_state.tombstones()
     }
 

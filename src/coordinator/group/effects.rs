@@ -15,7 +15,7 @@ pub type Cx<'a> = crate::core::Cx<'a, GroupConfig>;
 impl Cx<'_> {
     /// The timeouts and intervals of a consumer group. The group's own settings override the
     /// broker's.
-    pub fn timing(&self, group: &GroupId) -> Timing {
+    pub(crate) fn timing(&self, group: &GroupId) -> Timing {
         let own = self.image.group_overrides(group.as_str());
         self.settings.consumer.timing(own)
     }
@@ -41,7 +41,7 @@ pub struct Effects {
 /// Formats a client's reason for joining or leaving as the suffix of a log message. A long reason
 /// is truncated.
 #[derive(Clone, Copy, Debug)]
-pub struct Said<'a>(pub Option<&'a str>);
+pub(crate) struct Said<'a>(pub Option<&'a str>);
 
 /// A client's reason for joining or leaving is truncated to this many characters in log messages,
 /// as in Kafka's clients.

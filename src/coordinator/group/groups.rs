@@ -338,7 +338,7 @@ impl Groups {
     /// Applies an offset that `producer` has committed inside a transaction. Called when the
     /// offset's record is replayed, or has just been committed in the log. The offset stays pending
     /// until the transaction's commit or abort marker is applied.
-    pub fn add_pending(&mut self, producer: ProducerId, record: Record) {
+    pub(crate) fn add_pending(&mut self, producer: ProducerId, record: Record) {
         let Record {
             group: id,
             fact: Fact::Offset(of, Some(value)),
@@ -358,7 +358,7 @@ impl Groups {
 
     /// Commits or aborts the producer's pending offsets, once the transaction's marker is
     /// replicated.
-    pub fn end_transaction(&mut self, producer: ProducerId, is_commit: bool) {
+    pub(crate) fn end_transaction(&mut self, producer: ProducerId, is_commit: bool) {
         for id in self.transactions.remove(&producer).into_iter().flatten() {
             if let Some(group) = self.all.get_mut(&id) {
                 group.offsets.end_transaction(producer, is_commit);
@@ -539,7 +539,7 @@ impl Groups {
     }
 
     /// Handles the due timers of one group. Returns `None` if no group has a due timer.
-    pub fn tick(&mut self, cx: &Cx<'_>) -> Option<(GroupId, Effects)> {
+    pub(crate) fn tick(&mut self, cx: &Cx<'_>) -> Option<(GroupId, Effects)> {
         let id = self.deadlines.pop_due(cx.now)?;
         if let Some(group) = self.all.get_mut(&id) {
             group.notify_if_metadata_changed(self.metadata_changes);
@@ -556,7 +556,7 @@ impl Groups {
     }
 
     /// When [`Groups::tick`] or [`Groups::sweep`] has something to do.
-    pub fn next_deadline(&self) -> Option<MonoMillis> {
+    pub(crate) fn next_deadline(&self) -> Option<MonoMillis> {
         let both = [self.next_group_deadline(), self.scan.next_deadline()];
         both.into_iter().flatten().min()
     }
@@ -571,7 +571,11 @@ impl Groups {
     ///
     /// This visits no group and returns no outcomes. [`Groups::sweep`] later moves or removes the
     /// affected offsets.
-    pub fn metadata_changed(&mut self, image: &MetadataImage, deleted: &[Arc<str>]) -> Outcomes {
+    pub(crate) fn metadata_changed(
+        &mut self,
+        image: &MetadataImage,
+        deleted: &[Arc<str>],
+    ) -> Outcomes {
         self.metadata_changes += 1;
         let is_traceless = |name: &&Arc<str>| kept::last_deleted_topic_named(image, name).is_none();
         let dropped = deleted
@@ -592,7 +596,7 @@ impl Groups {
     }
 
     /// Applies a non-transactional offset record that has just been committed in the log.
-    pub fn committed(&mut self, record: Record) {
+    pub(crate) fn committed(&mut self, record: Record) {
         let Record { group: id, fact } = record;
         if let (Fact::Offset(of, value), Some(group)) = (fact, self.all.get_mut(&id)) {
             group.offsets.remove_in_flight(&of, false);
@@ -611,7 +615,7 @@ impl Groups {
     }
 
     /// Whether the group has offset records that are not committed in the log yet.
-    pub fn is_committing(&self, group: &GroupId) -> bool {
+    pub(crate) fn is_committing(&self, group: &GroupId) -> bool {
         self.all
             .get(group)
             .is_some_and(|group| group.offsets.has_in_flight_records())

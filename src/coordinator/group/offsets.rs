@@ -24,7 +24,7 @@ use super::{heap, kept};
 /// When the retention period of a group's offsets starts (KIP-211). The offsets of subscribed
 /// topics never expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expiry {
+pub(crate) enum Expiry {
     /// The offsets do not expire in the group's current state.
     Never,
     /// The period starts when the offset is committed.

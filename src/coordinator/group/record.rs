@@ -56,7 +56,7 @@ impl Record {
     ///
     /// Unlike offset records, these records take effect in memory before they are committed in the
     /// log. The group's responses must therefore wait for that commit.
-    pub fn is_about_members(&self) -> bool {
+    pub(crate) fn is_about_members(&self) -> bool {
         !matches!(self.fact, Fact::Offset(..))
     }
 
@@ -224,7 +224,7 @@ pub struct ConsumerCurrentValue {
 impl ConsumerCurrentValue {
     /// Removes the entries of `assigned_since` for the partitions that the member no longer owns.
     #[must_use]
-    pub fn forgetting_what_is_gone(mut self) -> Self {
+    pub(crate) fn forgetting_what_is_gone(mut self) -> Self {
         let assigned = &self.assigned;
         let revoking = &self.revoking;
         self.assigned_since.retain(|topic, since| {

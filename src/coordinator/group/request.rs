@@ -292,7 +292,7 @@ pub struct Identity {
 
 impl Identity {
     /// Whether the request has no member id, no instance id and no generation.
-    pub fn is_anonymous(&self) -> bool {
+    pub(crate) fn is_anonymous(&self) -> bool {
         self.member.is_empty() && self.instance.is_none() && self.generation < 0
     }
 }
@@ -394,7 +394,7 @@ impl Sight {
         Self(Arc::new(sees))
     }
 
-    pub fn sees(&self, topic: &str) -> bool {
+    pub(crate) fn sees(&self, topic: &str) -> bool {
         (self.0)(topic)
     }
 }

@@ -123,15 +123,10 @@ impl Shard {
         self.groups.list(filter)
     }
 
-    /// Applies the next record of the log. Must be called before [`Shard::start`].
-    pub fn replay(&mut self, record: Record) {
-        self.groups.replay(record);
-    }
-
-    /// Like `replay`, but also takes the record's timestamp. It shows when a consumer group became
-    /// empty, which is when the retention period of the group's offsets begins. With plain
-    /// `replay`, that period begins again when the shard starts.
-    pub(crate) fn replay_with_timestamp(&mut self, record: Record, at: WallMillis) {
+    /// Applies the next record of the log. Must be called before [`Shard::start`]. The record's
+    /// timestamp shows when a consumer group became empty, which is when the retention period of
+    /// the group's offsets begins.
+    pub fn replay(&mut self, record: Record, at: WallMillis) {
         let changed = record.is_about_members().then(|| record.group.clone());
         self.groups.replay(record);
         if let Some(id) = changed {
@@ -146,12 +141,12 @@ impl Shard {
     }
 
     /// Applies the next record of the log when that record belongs to a transaction.
-    pub fn replay_pending(&mut self, producer: ProducerId, record: Record) {
+    pub(crate) fn replay_pending(&mut self, producer: ProducerId, record: Record) {
         self.groups.add_pending(producer, record);
     }
 
     /// Applies a transaction marker from the log.
-    pub fn replay_marker(&mut self, producer: ProducerId, is_commit: bool) {
+    pub(crate) fn replay_marker(&mut self, producer: ProducerId, is_commit: bool) {
         self.groups.end_transaction(producer, is_commit);
     }
 

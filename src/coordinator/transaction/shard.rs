@@ -32,7 +32,7 @@ use crate::core::{self, AskId, BatchId, TopicPartition, Unserved};
 /// The clocks, metadata and settings for the shard's decisions.
 pub type Cx<'a> = core::Cx<'a, TransactionConfig>;
 /// An input to a shard of transactions.
-pub type Event = core::Event<Request>;
+pub(crate) type Event = core::Event<Request>;
 
 /// How long a response waits for the transactional id's latest record to be committed. After that,
 /// the request fails with `NotAvailable`.
@@ -133,7 +133,7 @@ pub struct Shard {
 
 impl Shard {
     /// The number of transactional ids.
-    pub fn id_count(&self) -> usize {
+    pub(crate) fn id_count(&self) -> usize {
         self.all.len()
     }
 
@@ -197,7 +197,7 @@ impl Shard {
 
     /// Handles one event. The resulting records are normally buffered until [`Shard::flush`], so
     /// that several events share a batch.
-    pub fn handle(&mut self, cx: &Cx<'_>, event: Event, actions: &mut Vec<Action>) {
+    pub(crate) fn handle(&mut self, cx: &Cx<'_>, event: Event, actions: &mut Vec<Action>) {
         if self.expiration != cx.settings.id_expiration {
             self.schedule_deadlines(cx, None);
         }
@@ -225,7 +225,7 @@ impl Shard {
 
     /// Completes the transaction once [`Action::WriteMarkers`] is done, and handles the requests
     /// that were waiting for the markers.
-    pub fn markers_written(
+    pub(crate) fn markers_written(
         &mut self,
         cx: &Cx<'_>,
         id: &TransactionalId,
@@ -256,7 +256,7 @@ impl Shard {
     }
 
     /// The time at which the caller should send the next [`Event::Tick`].
-    pub fn next_deadline(&self) -> Option<MonoMillis> {
+    pub(crate) fn next_deadline(&self) -> Option<MonoMillis> {
         let all = [
             self.deadlines
                 .next()

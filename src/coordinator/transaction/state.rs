@@ -146,7 +146,7 @@ impl Transaction {
     /// Completes a state that was read from the log. The log does not store `last_epoch`, so this
     /// derives it from the other fields.
     #[must_use]
-    pub fn restored(mut self) -> Self {
+    pub(crate) fn restored(mut self) -> Self {
         let has_ended = matches!(self.state, State::Prepare { .. } | State::Complete { .. });
         self.last_epoch = if !has_ended || self.version == TxnVersion::V1 {
             None
@@ -191,7 +191,7 @@ impl Transaction {
     ///
     /// # Errors
     /// [`TxnError::Fenced`], [`TxnError::NeedsProducerId`].
-    pub fn init(&self, init: &Init, now: WallMillis) -> Result<Step, TxnError> {
+    pub(crate) fn init(&self, init: &Init, now: WallMillis) -> Result<Step, TxnError> {
         let is_current = init.continues.is_none_or(|it| it == self.producer);
         match self.state {
             State::Prepare { .. } => return Ok(Step::Wait(None)),
@@ -241,7 +241,7 @@ impl Transaction {
     ///
     /// # Errors
     /// [`TxnError::WrongProducerId`], [`TxnError::Fenced`].
-    pub fn add(
+    pub(crate) fn add(
         &self,
         add: &Partitions,
         version: TxnVersion,
@@ -421,12 +421,12 @@ impl Transaction {
     /// abort markers are still to be written. The producer epoch is raised, which fences the
     /// producer.
     #[must_use]
-    pub fn aborted(&self, now: WallMillis) -> Self {
+    pub(crate) fn aborted(&self, now: WallMillis) -> Self {
         self.prepare_end_with_epoch_bump(false, now)
     }
 
     /// The state after all markers have been written. `None` unless the current state is `Prepare`.
-    pub fn completed(&self, now: WallMillis) -> Option<Self> {
+    pub(crate) fn completed(&self, now: WallMillis) -> Option<Self> {
         let State::Prepare { is_commit } = self.state else {
             return None;
         };

@@ -357,7 +357,7 @@ impl PartitionImage {
 
     /// Converts the partition to the form used in records. `unclean_epoch`, `outsider_epoch` and
     /// `is_handing_over` are stored in separate records.
-    pub fn to_record(&self) -> PartitionState {
+    pub(crate) fn to_record(&self) -> PartitionState {
         let is_unassigned = self
             .directories
             .iter()

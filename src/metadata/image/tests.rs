@@ -236,7 +236,7 @@ proptest! {
             if before.brokers_and_acls_version() == after.brokers_and_acls_version() {
                 prop_assert_eq!(before.brokers(), after.brokers());
                 prop_assert_eq!(before.acls(), after.acls());
-                prop_assert_eq!(before.features(), after.features());
+                prop_assert_eq!(&before.features, &after.features);
             }
         }
         let last = images.last().unwrap();

@@ -137,7 +137,7 @@ pub struct TopicsImage {
 
 /// Replaces '.' with '_'. Topic names must be unique in this form, because older tools treat the
 /// two characters alike in metric names.
-pub fn squashed_name(name: &str) -> String {
+pub(crate) fn squashed_name(name: &str) -> String {
     name.replace('.', "_")
 }
 

@@ -161,6 +161,7 @@ fn bind(address: SocketAddr) -> Result<Listener, StartError> {
 
 struct TestServer {
     server: Option<Server>,
+    address: SocketAddr,
     state: Arc<SharedEchoServiceState>,
 }
 
@@ -191,16 +192,18 @@ impl TestServer {
         };
         let state = Arc::new(SharedEchoServiceState::default());
         let listener = bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = listener.local_address();
         let server =
             Server::start_guarded(listener, &config, guard, &EchoFactory(state.clone())).unwrap();
         Self {
             server: Some(server),
+            address,
             state,
         }
     }
 
     fn connect(&self) -> Client {
-        let client = Client::connect(self.server.as_ref().unwrap().local_address()).unwrap();
+        let client = Client::connect(self.address).unwrap();
         client
             .set_read_timeout(Some(Duration::from_secs(20)))
             .unwrap();

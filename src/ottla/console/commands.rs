@@ -16,7 +16,7 @@ const SEARCH_BYTES_MAX: usize = 4 << 10;
 /// What a page asks for.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Request {
+pub(crate) struct Request {
     /// Such as `group describe`.
     pub command: String,
     /// Its positional arguments.
@@ -140,7 +140,7 @@ const ALLOWED: &[Allowed] = &[
 
 /// A command line that may be run.
 #[derive(Debug, PartialEq, Eq)]
-pub struct CommandLine {
+pub(crate) struct CommandLine {
     pub arguments: Vec<String>,
     pub is_change: bool,
 }
@@ -160,7 +160,7 @@ impl Request {
 
     /// # Errors
     /// What the console does not run.
-    pub fn command_line(&self) -> Result<CommandLine, String> {
+    pub(crate) fn command_line(&self) -> Result<CommandLine, String> {
         let command = &self.command;
         let allowed = ALLOWED.iter().find(|allowed| allowed.command == command);
         let allowed =

@@ -60,7 +60,7 @@ const FILES: &[(&str, &[u8])] = files! {
 static SETTINGS: LazyLock<String> = LazyLock::new(super::settings::catalogue);
 
 /// The content type and the bytes of a file.
-pub fn find(name: &str) -> Option<(&'static str, &'static [u8])> {
+pub(crate) fn find(name: &str) -> Option<(&'static str, &'static [u8])> {
     if name == "settings.json" {
         return Some(("application/json", SETTINGS.as_bytes()));
     }

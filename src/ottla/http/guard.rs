@@ -198,7 +198,7 @@ impl Guard {
             .and_then(|header| header.split_once(' '));
         let (scheme, value) = parts.ok_or_else(malformed)?;
         if scheme.eq_ignore_ascii_case("bearer") {
-            logins.judge_token(value.trim()).await
+            logins.check_token(value.trim()).await
         } else {
             let text = BASE64
                 .decode(value.trim())

@@ -11,10 +11,10 @@ use crate::replica::Replicas;
 use crate::telemetry::{levels, recent};
 
 /// Makes the text of a file. It may wait for a disk.
-pub type Dump = fn(&Monitor) -> String;
+pub(crate) type Dump = fn(&Monitor) -> String;
 
 /// The dumps of the node's state, by the names of their files.
-pub const DUMPS: [(&str, Dump); 7] = [
+pub(crate) const DUMPS: [(&str, Dump); 7] = [
     ("node.log", |_| recent::lines()),
     ("settings.jsonl", settings),
     ("quorum.txt", quorum),

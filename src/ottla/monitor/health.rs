@@ -39,7 +39,7 @@ impl Phase {
 
 /// The answer to a probe.
 #[derive(Clone, Debug, Serialize)]
-pub struct Health {
+pub(crate) struct Health {
     pub ok: bool,
     node: i32,
     phase: Phase,
@@ -59,7 +59,7 @@ pub struct Health {
 impl Monitor {
     /// Always ok: a node that can't go on ends by itself, and a restart does not help one that is
     /// slow.
-    pub fn liveness(&self) -> Health {
+    pub(crate) fn liveness(&self) -> Health {
         Health {
             ok: true,
             ..self.startup()
@@ -67,7 +67,7 @@ impl Monitor {
     }
 
     /// Ok once clients are served and every log is recovered.
-    pub fn startup(&self) -> Health {
+    pub(crate) fn startup(&self) -> Health {
         let phase = self.phase();
         let total = self.logs_to_recover.get().copied().unwrap_or(0);
         let done = self
@@ -99,7 +99,7 @@ impl Monitor {
     }
 
     /// Ok while the node serves, is known to the controller, and is in sync wherever it should be.
-    pub fn readiness(&self) -> Health {
+    pub(crate) fn readiness(&self) -> Health {
         let health = self.startup();
         match self
             .broker

@@ -32,7 +32,7 @@ const ROUND_SIZE: usize = 2_000;
 
 /// A group, and what it has not read.
 #[derive(Debug)]
-pub struct GroupLag {
+pub(crate) struct GroupLag {
     pub(super) group: Surveyed,
     /// One for each of the group's offsets.
     pub(super) backlogs: Vec<Backlog>,

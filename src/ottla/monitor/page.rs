@@ -12,7 +12,7 @@ use crate::telemetry::histogram::Histogram;
 
 /// Which names a page has. Those of the process are always there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Names {
+pub(crate) enum Names {
     All,
     Ottla,
     Kafka,

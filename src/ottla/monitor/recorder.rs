@@ -108,7 +108,7 @@ impl Recorder {
 
 impl Monitor {
     /// Records the history of lag, traffic, latency and sizes, until the future is dropped.
-    pub async fn record_lag(self: Arc<Self>) {
+    pub(crate) async fn record_lag(self: Arc<Self>) {
         self.recorder.serving.notified().await;
         let Some(broker) = self
             .serving_broker()

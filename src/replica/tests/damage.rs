@@ -309,7 +309,7 @@ fn r5_a_replica_stays_offline_while_its_log_has_a_later_epoch_than_the_metadata(
 fn retention_deletes_nothing_from_a_closed_log_that_breaks_an_invariant() {
     let world = broker_with_log_epoch_above_metadata();
     world.clock.wall.store(365 * 86_400_000, Ordering::Relaxed);
-    world.replica().retain();
+    world.replica().attend(Chore::Retain);
     world.run_io();
     assert_eq!(invariant_violations(&world).len(), 1);
     assert_eq!(

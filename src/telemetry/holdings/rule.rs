@@ -44,7 +44,7 @@ impl Kind {
     ];
 
     /// The name in messages.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Connections => "connections",
             Self::ProducerIds => "producer ids",
@@ -98,7 +98,7 @@ pub enum Pool {
 
 impl Pool {
     /// In the order of the variants.
-    pub const ALL: [Self; 2] = [Self::Descriptors, Self::Memory];
+    pub(crate) const ALL: [Self; 2] = [Self::Descriptors, Self::Memory];
 
     pub(super) fn kinds(self) -> impl Iterator<Item = Kind> {
         Kind::ALL.into_iter().filter(move |it| it.pool() == self)

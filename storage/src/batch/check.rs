@@ -81,7 +81,7 @@ impl LogOrder {
     }
 
     /// The latest leader epoch in the log so far, or `None` if no batch has had a leader epoch.
-    pub const fn last_epoch(&self) -> Option<LeaderEpoch> {
+    pub(crate) const fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.last_epoch
     }
 

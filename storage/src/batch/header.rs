@@ -51,7 +51,7 @@ impl Attributes {
     }
 
     /// The raw bits, as stored in the header.
-    pub const fn bits(self) -> i16 {
+    pub(crate) const fn bits(self) -> i16 {
         self.0
     }
 
@@ -84,19 +84,19 @@ impl Attributes {
 
     /// Whether the base timestamp field holds a delete horizon, which is the time from which the
     /// cleaner may remove the batch's tombstones.
-    pub const fn has_delete_horizon(self) -> bool {
+    pub(crate) const fn has_delete_horizon(self) -> bool {
         self.has_bit(Self::DELETE_HORIZON_BIT)
     }
 
     /// Returns a copy with the compression codec set to `codec`.
     #[must_use]
-    pub const fn with_compression(self, codec: Compression) -> Self {
+    pub(crate) const fn with_compression(self, codec: Compression) -> Self {
         Self((self.0 & !Self::CODEC_MASK) | codec.id())
     }
 
     /// Returns a copy with the timestamp type set to `kind`.
     #[must_use]
-    pub const fn with_timestamp_type(self, kind: TimestampType) -> Self {
+    pub(crate) const fn with_timestamp_type(self, kind: TimestampType) -> Self {
         self.with_bit(
             Self::LOG_APPEND_TIME_BIT,
             matches!(kind, TimestampType::LogAppendTime),
@@ -105,7 +105,7 @@ impl Attributes {
 
     /// Returns a copy with the transactional bit set or cleared.
     #[must_use]
-    pub const fn with_transactional(self, on: bool) -> Self {
+    pub(crate) const fn with_transactional(self, on: bool) -> Self {
         self.with_bit(Self::TRANSACTIONAL_BIT, on)
     }
 
@@ -117,7 +117,7 @@ impl Attributes {
 
     /// Returns a copy with the control bit set or cleared.
     #[must_use]
-    pub const fn with_control(self, on: bool) -> Self {
+    pub(crate) const fn with_control(self, on: bool) -> Self {
         self.with_bit(Self::CONTROL_BATCH_BIT, on)
     }
 
@@ -318,7 +318,7 @@ impl BatchHeader {
 
     /// The base of the records' timestamp deltas. If the batch has a delete horizon, this field
     /// holds the horizon.
-    pub const fn base_timestamp(&self) -> WallMillis {
+    pub(crate) const fn base_timestamp(&self) -> WallMillis {
         WallMillis::from_millis(self.base_timestamp)
     }
 

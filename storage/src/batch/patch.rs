@@ -59,7 +59,7 @@ impl<'a> BatchMut<'a> {
     }
 
     /// Sets the timestamp type and the maximum timestamp. Recomputes the CRC if either has changed.
-    pub fn set_timestamps(&mut self, kind: TimestampType, max: WallMillis) {
+    pub(crate) fn set_timestamps(&mut self, kind: TimestampType, max: WallMillis) {
         let attributes = self.header.attributes.with_timestamp_type(kind);
         if attributes == self.header.attributes && max == self.header.max_timestamp() {
             return;

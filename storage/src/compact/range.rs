@@ -64,7 +64,7 @@ pub struct Dirtiness {
 
 impl Dirtiness {
     /// The dirty ratio, `dirty_bytes / (clean_bytes + dirty_bytes)`, in parts per million.
-    pub fn ratio_ppm(&self) -> u32 {
+    pub(crate) fn ratio_ppm(&self) -> u32 {
         let all = u128::from(self.clean_bytes) + u128::from(self.dirty_bytes);
         let ppm = (u128::from(self.dirty_bytes) * 1_000_000).checked_div(all);
         ppm.and_then(|ppm| u32::try_from(ppm).ok())
@@ -73,7 +73,7 @@ impl Dirtiness {
 
     /// Whether the log needs compaction. It must have dirty bytes, and must either be overdue or
     /// have a dirty ratio above `ratio_ppm_min`.
-    pub fn is_due(&self, ratio_ppm_min: u32) -> bool {
+    pub(crate) fn is_due(&self, ratio_ppm_min: u32) -> bool {
         self.dirty_bytes > 0 && (self.is_overdue || self.ratio_ppm() > ratio_ppm_min)
     }
 }

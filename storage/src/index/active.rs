@@ -6,7 +6,7 @@
 use super::bytes::IndexBytes;
 use super::entry::IndexEntry;
 use super::list::{AppendOnlyList, ListSnapshot};
-use super::{IndexError, partition_point, relative_offset};
+use super::{IndexError, relative_offset};
 use crate::ids::Offset;
 
 /// The in-memory offset index or time index of the active segment, depending on the entry type `E`.
@@ -78,12 +78,6 @@ impl<E: IndexEntry> ActiveIndex<E> {
             base: self.base,
             entries: self.len(),
         }
-    }
-
-    /// Removes the entries at and above `offset`. Existing snapshots are not affected.
-    pub fn truncate_to(&mut self, offset: Offset) {
-        let is_kept = |i| self.list.get(i).is_some_and(|e| e.offset() < offset);
-        self.list.truncate(partition_point(self.len(), is_kept));
     }
 
     /// The number of entries.

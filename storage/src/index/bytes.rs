@@ -5,8 +5,8 @@
 
 use std::marker::PhantomData;
 
+use super::IndexError;
 use super::entry::IndexEntry;
-use super::{IndexError, partition_point};
 use crate::ids::Offset;
 
 /// An index of a sealed segment, which reads its entries directly from the bytes of the index file.
@@ -74,12 +74,5 @@ impl<'a, E: IndexEntry> IndexBytes<'a, E> {
     /// The last entry, or `None` if the index is empty or that entry is invalid.
     pub fn last(&self) -> Option<E> {
         self.get(self.len().checked_sub(1)?)
-    }
-
-    /// The size in bytes of the entries below `offset`. Truncating the file to this size removes
-    /// all entries at or above `offset`.
-    pub fn size_below(&self, offset: Offset) -> usize {
-        let is_below = |i| self.get(i).is_some_and(|entry| entry.offset() < offset);
-        partition_point(self.len(), is_below) * E::SIZE
     }
 }

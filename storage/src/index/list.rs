@@ -104,19 +104,6 @@ impl<E: Copy> AppendOnlyList<E> {
     pub(super) fn last(&self) -> Option<E> {
         self.get(self.len.checked_sub(1)?)
     }
-
-    /// Keeps the first `len` entries. They are copied to new storage, so that existing snapshots
-    /// are not affected.
-    pub(super) fn truncate(&mut self, len: usize) {
-        if len >= self.len {
-            return;
-        }
-        let mut kept = Self::new();
-        for entry in (0..len).filter_map(|index| self.get(index)) {
-            kept.push(entry);
-        }
-        *self = kept;
-    }
 }
 
 /// An immutable snapshot of a list. It shares the writer's storage, so it is cheap to clone.
@@ -152,14 +139,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_is_unaffected_by_later_appends_and_truncation() {
+    fn a_snapshot_is_unaffected_by_later_appends() {
         let mut list = AppendOnlyList::new();
         for entry in 0..5000_usize {
             assert!(list.push(entry));
         }
         let before = list.snapshot();
         list.push(9);
-        list.truncate(100);
         list.push(7);
         assert_eq!(
             (before.len(), before.get(4999), before.get(5000)),
@@ -167,7 +153,7 @@ mod tests {
         );
         assert_eq!(
             (list.len(), list.get(99), list.last()),
-            (101, Some(99), Some(7))
+            (5002, Some(99), Some(7))
         );
         assert!((0..5000).all(|i| before.get(i) == Some(i)));
     }

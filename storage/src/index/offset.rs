@@ -56,7 +56,7 @@ impl IndexEntry for OffsetEntry {
 pub type ActiveOffsetIndex = ActiveIndex<OffsetEntry>;
 
 /// An immutable snapshot of the active segment's offset index, for readers.
-pub type OffsetIndexSnapshot = ListSnapshot<OffsetEntry>;
+pub(crate) type OffsetIndexSnapshot = ListSnapshot<OffsetEntry>;
 
 /// The offset index of a sealed segment.
 pub type OffsetIndexBytes<'a> = IndexBytes<'a, OffsetEntry>;
@@ -75,35 +75,13 @@ impl ActiveOffsetIndex {
     }
 
     /// Whether the index has no room for another entry, so that the segment must be rolled.
-    pub const fn is_full(&self) -> bool {
+    pub(crate) const fn is_full(&self) -> bool {
         self.remaining_capacity() == 0
     }
 }
 
-impl OffsetIndexSnapshot {
-    /// The last entry whose offset is at most `target`. If there is none, the search must begin at
-    /// the start of the segment.
-    pub fn floor(&self, target: Offset) -> Option<OffsetEntry> {
-        last_entry_at_or_below(self.len(), |i| self.get(i), target)
-    }
-}
-
-impl OffsetIndexBytes<'_> {
-    /// The last entry whose offset is at most `target`. If there is none, the search must begin at
-    /// the start of the segment.
-    pub fn floor(&self, target: Offset) -> Option<OffsetEntry> {
-        last_entry_at_or_below(self.len(), |i| self.get(i), target)
-    }
-
-    /// The first entry whose position is at least `after.position + size`, if any. A read of `size`
-    /// bytes from `after.position` ends at or before the returned entry's position.
-    pub fn upper_bound(&self, after: OffsetEntry, size: u32) -> Option<OffsetEntry> {
-        let end = after.position.checked_add(size)?;
-        let is_before = |i| self.get(i).is_some_and(|entry| entry.position < end);
-        self.get(partition_point(self.len(), is_before))
-    }
-}
-
+/// The last entry whose offset is at most `target`. If there is none, the search must begin at the
+/// start of the segment.
 pub(crate) fn last_entry_at_or_below(
     len: usize,
     get: impl Fn(usize) -> Option<OffsetEntry>,

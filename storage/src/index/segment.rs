@@ -33,7 +33,7 @@ impl Default for IndexLimits {
 
 /// A timestamp, and the offset of the batch in which it first occurs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TimestampOffset {
+pub(crate) struct TimestampOffset {
     /// The batch's maximum timestamp.
     pub timestamp: WallMillis,
     /// The last offset of the first batch with this timestamp.
@@ -50,7 +50,7 @@ pub struct SegmentIndex {
     bytes_since_entry: u64,
     max_timestamp: Option<TimestampOffset>,
     /// The expected base offset of the next batch, used to detect offset gaps. `None` just after
-    /// loading or truncating.
+    /// loading.
     next_offset: Option<Offset>,
     /// The offset index entry of the previous batch, if that batch was not indexed. It is kept in
     /// case the next batch leaves a gap in the offsets, because `observe` indexes the batches on
@@ -109,14 +109,14 @@ impl SegmentIndex {
 
     /// Whether a batch that ends at `last_offset` fits this segment. Both indexes need a free slot,
     /// and the offset must be within `i32::MAX` of the base offset.
-    pub fn has_room_for(&self, last_offset: Offset) -> bool {
+    pub(crate) fn has_room_for(&self, last_offset: Offset) -> bool {
         let is_full = self.offsets.is_full() || self.times.is_full();
         !is_full && self.can_express(last_offset)
     }
 
     /// Whether `last_offset` is in `base..=base + i32::MAX`, the range that an index entry can
     /// store. Does not check for free slots.
-    pub fn can_express(&self, last_offset: Offset) -> bool {
+    pub(crate) fn can_express(&self, last_offset: Offset) -> bool {
         relative_offset(self.base, last_offset).is_ok()
     }
 
@@ -126,7 +126,7 @@ impl SegmentIndex {
     /// [`IndexError::Full`] or [`IndexError::OutOfRange`] if the caller did not roll the segment
     /// after [`Self::has_room_for`] returned false. [`IndexError::NotRising`] if the batches are
     /// out of order.
-    pub fn observe(&mut self, batch: &BatchHeader, position: u32) -> Result<(), IndexError> {
+    pub(crate) fn observe(&mut self, batch: &BatchHeader, position: u32) -> Result<(), IndexError> {
         let max_before = self.max_timestamp;
         self.update_max_timestamp(batch);
         let entry = OffsetEntry {
@@ -157,25 +157,12 @@ impl SegmentIndex {
         Ok(())
     }
 
-    /// Removes the entries at and above `offset`, which must be the base offset of a batch.
-    /// Existing snapshots are not affected.
-    ///
-    /// Afterwards, call [`Self::observe_tail`] for each remaining batch, starting at the position
-    /// of the last offset index entry.
-    pub fn truncate_to(&mut self, offset: Offset) {
-        self.offsets.truncate_to(offset);
-        self.times.truncate_to(offset);
-        self.bytes_since_entry = 0;
-        self.max_timestamp = last_indexed_timestamp(&self.times);
-        (self.next_offset, self.unindexed) = (None, None);
-    }
-
     /// Updates the highest timestamp and the next offset for `batch`, as `observe` does, but adds
     /// no index entries.
     ///
-    /// After [`Self::from_bytes`] or [`Self::truncate_to`], call this for each batch from the last
+    /// After [`Self::from_bytes`], call this for each batch from the last
     /// offset index entry onward. If the offset index is empty, start at the first batch.
-    pub fn observe_tail(&mut self, batch: &BatchHeader) {
+    pub(crate) fn observe_tail(&mut self, batch: &BatchHeader) {
         self.update_max_timestamp(batch);
         self.advance_past_batch(batch);
     }
@@ -186,7 +173,7 @@ impl SegmentIndex {
     /// # Errors
     /// [`IndexError::Full`] if the time index has no free slot. Also fails if the new entry is out
     /// of order or out of range.
-    pub fn close(&mut self) -> Result<(), IndexError> {
+    pub(crate) fn close(&mut self) -> Result<(), IndexError> {
         match self.max_timestamp {
             Some(TimestampOffset { timestamp, offset }) => {
                 self.times.append_last(TimeEntry { timestamp, offset })
@@ -198,7 +185,7 @@ impl SegmentIndex {
     /// The highest timestamp in the segment, together with the last offset of the earliest batch
     /// that contains this timestamp. Batches without records are ignored. `None` if no record has a
     /// timestamp.
-    pub const fn max_timestamp(&self) -> Option<TimestampOffset> {
+    pub(crate) const fn max_timestamp(&self) -> Option<TimestampOffset> {
         self.max_timestamp
     }
 
@@ -213,7 +200,7 @@ impl SegmentIndex {
     }
 
     /// Adds `entry` to the offset index, and `max`, the highest timestamp so far, to the time
-    /// index. The two must be added together. After a truncation, only the batches from the last
+    /// index. The two must be added together. After loading, only the batches from the last
     /// offset entry on are scanned for the highest timestamp, so the time index must already
     /// account for all earlier batches.
     fn add_entries(
@@ -251,12 +238,4 @@ impl SegmentIndex {
         let size = u64::try_from(batch.size()).unwrap_or(u64::MAX);
         self.bytes_since_entry = self.bytes_since_entry.saturating_add(size);
     }
-}
-
-fn last_indexed_timestamp(times: &ActiveTimeIndex) -> Option<TimestampOffset> {
-    let last = times.last()?;
-    Some(TimestampOffset {
-        timestamp: last.timestamp,
-        offset: last.offset,
-    })
 }

@@ -3,6 +3,8 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
+use super::offset::last_entry_at_or_below;
+use super::time::last_entry_older_than;
 use super::*;
 use crate::batch::{BatchBuilder, BatchView, NewRecord};
 use crate::time::WallMillis;
@@ -44,29 +46,6 @@ fn build_index(batches: &[(crate::batch::BatchHeader, u32)], limits: IndexLimits
         index.observe(header, *position).unwrap();
     }
     index
-}
-
-#[test]
-fn a_truncation_near_an_offset_gap_keeps_the_highest_timestamp() {
-    let limits = IndexLimits {
-        size_max: 4096,
-        interval: 4096,
-    };
-    let mut batches =
-        build_batch_headers(&[100, 10, 10, 200, 10, 10].map(|timestamp| (0, 1, timestamp)));
-    batches.remove(2);
-    for (kept, expected) in [(1, 100), (2, 100), (3, 200), (4, 200)] {
-        let mut index = build_index(&batches, limits);
-        index.truncate_to(batches[kept].0.base_offset());
-        let scan_from = index.offsets().last().map_or(0, |entry| entry.position);
-        for (header, position) in &batches[..kept] {
-            if *position >= scan_from {
-                index.observe_tail(header);
-            }
-        }
-        let highest = index.max_timestamp().unwrap().timestamp;
-        assert_eq!(highest.as_millis(), expected, "with {kept} batches");
-    }
 }
 
 #[test]
@@ -157,14 +136,16 @@ proptest! {
         let index = build_index(&batches, IndexLimits { size_max: 4096, interval });
         let target = offset(BASE_OFFSET + target);
         let snapshot = index.offsets().snapshot();
-        let start = snapshot.floor(target).map_or(0, |entry| entry.position);
+        let start = last_entry_at_or_below(snapshot.len(), |i| snapshot.get(i), target);
+        let start = start.map_or(0, |entry| entry.position);
         let holds = |(header, _): &&(crate::batch::BatchHeader, u32)| header.last_offset() >= target;
         let scanned = batches.iter().find(holds).map(|b| b.1);
         let found = batches.iter().filter(|b| b.1 >= start).find(holds).map(|b| b.1);
         prop_assert_eq!(found, scanned);
 
         let time = WallMillis::from_millis(time);
-        let start = index.times().snapshot().last_before(time);
+        let snapshot = index.times().snapshot();
+        let start = last_entry_older_than(snapshot.len(), |i| snapshot.get(i), time);
         let start = start.map_or_else(|| offset(BASE_OFFSET), |entry| entry.offset);
         let is_late = |(header, _): &&(crate::batch::BatchHeader, u32)| header.max_timestamp() >= time;
         let scanned = batches.iter().find(is_late).map(|b| b.1);
@@ -176,7 +157,6 @@ proptest! {
     fn indexes_round_trip_through_their_files(
         batches in vec((0..5_i32, 0..300_usize, -1..60_i64), 1..60),
         interval in 0..700_u64,
-        cut in 0..300_u32,
     ) {
         let limits = IndexLimits { size_max: 4096, interval };
         let batches = build_batch_headers(&batches);
@@ -195,13 +175,10 @@ proptest! {
         prop_assert_eq!(time_file.len(), live.len());
         prop_assert!((0..live.len()).all(|i| time_file.get(i) == live.get(i)));
 
-        let cut = offset(BASE_OFFSET + cut);
-        let mut taken = ActiveOffsetIndex::from_bytes(offset(BASE_OFFSET), &offsets, 4096).unwrap();
-        taken.truncate_to(cut);
-        prop_assert_eq!(taken.encode_from(0), &offsets[..offset_file.size_below(cut)]);
-        let mut taken = ActiveTimeIndex::from_bytes(offset(BASE_OFFSET), &times, 4096).unwrap();
-        taken.truncate_to(cut);
-        prop_assert_eq!(taken.encode_from(0), &times[..time_file.size_below(cut)]);
+        let taken = ActiveOffsetIndex::from_bytes(offset(BASE_OFFSET), &offsets, 4096).unwrap();
+        prop_assert_eq!(taken.encode_from(0), &offsets[..]);
+        let taken = ActiveTimeIndex::from_bytes(offset(BASE_OFFSET), &times, 4096).unwrap();
+        prop_assert_eq!(taken.encode_from(0), &times[..]);
     }
 
     /// An index that is closed cleanly and reopened gets the same offset entries as an index that
@@ -215,17 +192,6 @@ proptest! {
         let batches = build_batch_headers(&batches);
         let (first, second) = batches.split_at(at.index(batches.len()));
         let mut closed = build_index(first, limits);
-        // Also test truncation: index all batches, truncate to `first`, and add `second` again.
-        let mut cut = build_index(&batches, limits);
-        cut.truncate_to(second.first().unwrap().0.base_offset());
-        let last = cut.offsets().last();
-        for (header, _) in first.iter().filter(|b| last.is_none_or(|l| b.1 >= l.position)) {
-            cut.observe_tail(header);
-        }
-        prop_assert_eq!(cut.max_timestamp(), closed.max_timestamp());
-        for (header, position) in second {
-            cut.observe(header, *position).unwrap();
-        }
         let last = closed.offsets().last();
         closed.close().unwrap();
         let offsets = closed.offsets().encode_from(0);
@@ -239,8 +205,6 @@ proptest! {
             reopened.observe(header, *position).unwrap();
         }
         let whole = build_index(&batches, limits);
-        prop_assert_eq!(cut.offsets().encode_from(0), whole.offsets().encode_from(0));
-        prop_assert_eq!(cut.times().encode_from(0), whole.times().encode_from(0));
         prop_assert_eq!(reopened.offsets().encode_from(0), whole.offsets().encode_from(0));
         prop_assert_eq!(
             reopened.max_timestamp().map(|max| max.timestamp),
@@ -253,15 +217,13 @@ proptest! {
         let base = offset(BASE_OFFSET);
         let offsets = OffsetIndexBytes::new(base, &bytes);
         let at = Offset::from_wire(target).unwrap_or(base);
-        let entry = offsets.floor(at);
-        let _ = entry.map(|entry| offsets.upper_bound(entry, 77));
-        let _ = (offsets.verify(), offsets.size_below(at));
+        let _ = last_entry_at_or_below(offsets.len(), |i| offsets.get(i), at);
         prop_assert_eq!(
             ActiveOffsetIndex::from_bytes(base, &bytes, 8192).is_ok(),
             offsets.verify().is_ok()
         );
         let times = TimeIndexBytes::new(Offset::MAX, &bytes);
-        let _ = times.last_before(WallMillis::from_millis(target));
-        let _ = (times.verify(), times.last(), times.size_below(at));
+        let _ = last_entry_older_than(times.len(), |i| times.get(i), WallMillis::from_millis(target));
+        let _ = (times.verify(), times.last());
     }
 }

@@ -54,7 +54,7 @@ impl IndexEntry for TimeEntry {
 pub type ActiveTimeIndex = ActiveIndex<TimeEntry>;
 
 /// An immutable snapshot of the active segment's time index, for readers.
-pub type TimeIndexSnapshot = ListSnapshot<TimeEntry>;
+pub(crate) type TimeIndexSnapshot = ListSnapshot<TimeEntry>;
 
 /// The time index of a sealed segment.
 pub type TimeIndexBytes<'a> = IndexBytes<'a, TimeEntry>;
@@ -81,7 +81,7 @@ impl ActiveTimeIndex {
     /// # Errors
     /// The errors of [`Self::append`], except that `Full` is returned only if no slot at all is
     /// free.
-    pub fn append_last(&mut self, entry: TimeEntry) -> Result<(), IndexError> {
+    pub(crate) fn append_last(&mut self, entry: TimeEntry) -> Result<(), IndexError> {
         let is_later = self
             .last()
             .is_none_or(|last| entry.timestamp > last.timestamp);
@@ -94,28 +94,14 @@ impl ActiveTimeIndex {
 
     /// Whether at most one slot is free, so that the segment must be rolled. The last slot is
     /// reserved for the entry added at the roll.
-    pub const fn is_full(&self) -> bool {
+    pub(crate) const fn is_full(&self) -> bool {
         self.remaining_capacity() <= 1
     }
 }
 
-impl TimeIndexSnapshot {
-    /// The last entry whose timestamp is below `target`. All records up to the entry's offset are
-    /// older than `target`, so a search may start there. If there is no such entry, the search must
-    /// begin at the start of the segment.
-    pub fn last_before(&self, target: WallMillis) -> Option<TimeEntry> {
-        last_entry_older_than(self.len(), |i| self.get(i), target)
-    }
-}
-
-impl TimeIndexBytes<'_> {
-    /// The last entry whose timestamp is below `target`. If there is none, the search must begin at
-    /// the start of the segment.
-    pub fn last_before(&self, target: WallMillis) -> Option<TimeEntry> {
-        last_entry_older_than(self.len(), |i| self.get(i), target)
-    }
-}
-
+/// The last entry whose timestamp is below `target`. All records up to the entry's offset are older
+/// than `target`, so a search may start there. If there is no such entry, the search must begin at
+/// the start of the segment.
 pub(crate) fn last_entry_older_than(
     len: usize,
     get: impl Fn(usize) -> Option<TimeEntry>,

@@ -80,7 +80,7 @@ impl PartitionLog {
 
     /// Rolls the active segment if all of it lies below the log start, so that retention can delete
     /// it. Does nothing if the log cannot roll now, for example during a truncation.
-    pub fn roll_if_passed(&mut self, now: WallMillis) {
+    pub(crate) fn roll_if_passed(&mut self, now: WallMillis) {
         let is_passed = self.bounds.log_start == self.bounds.log_end && self.active.size > 0;
         if is_passed && self.is_ready() && !self.is_swapping_segments() && !self.is_backlogged() {
             self.roll(now);

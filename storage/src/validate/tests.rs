@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::batch::{BatchBuilder, HEADER_SIZE, NewRecord, ProducerStamp, RecordError};
 use crate::ids::{ProducerEpoch, ProducerId, Sequence};
+use crate::producer_state::ProducerAppend;
 
 const NOW: WallMillis = WallMillis::from_millis(1_700_000_000_000);
 const DEFAULT_ARRIVAL: Arrival = Arrival {
@@ -83,9 +84,15 @@ fn a_valid_batch_is_accepted_unchanged() {
     let mut validated = validate_with_policy(&mut records, &Policy::default()).unwrap();
     assert_eq!(validated.bytes(&mut records), before);
     assert_eq!(validated.offset_count(), 3);
-    assert_eq!(validated.max_timestamp().as_millis(), NOW.as_millis() - 10);
     assert_eq!(
-        (validated.append_time(), validated.producer()),
+        validated.header().max_timestamp().as_millis(),
+        NOW.as_millis() - 10
+    );
+    assert_eq!(
+        (
+            validated.append_time(),
+            ProducerAppend::of(validated.header())
+        ),
         (None, None)
     );
     assert!(validated.into_rewritten().is_none());
@@ -307,7 +314,7 @@ fn log_append_time_changes_the_header_but_not_the_records() {
     let mut validated =
         validate_with_policy(&mut records, &with_log_append_time(Policy::default())).unwrap();
     assert_eq!(validated.append_time(), Some(NOW));
-    assert_eq!(validated.max_timestamp(), NOW);
+    assert_eq!(validated.header().max_timestamp(), NOW);
     let stored = BatchView::parse(validated.bytes(&mut records)).unwrap();
     assert!(stored.is_crc_valid());
     assert_eq!(
@@ -330,7 +337,7 @@ fn a_missing_max_timestamp_is_computed_even_in_a_compressed_batch() {
         let mut records = patch_and_fix_crc(packed, 35, &(-1_i64).to_be_bytes());
         let validated = validate_with_policy(&mut records, &Policy::default()).unwrap();
         assert_eq!(
-            validated.max_timestamp().as_millis(),
+            validated.header().max_timestamp().as_millis(),
             NOW.as_millis() - 10,
             "{codec:?}"
         );
@@ -343,7 +350,10 @@ fn a_wrong_max_timestamp_is_corrected_from_the_records() {
     let lie = (NOW.as_millis() + 5).to_be_bytes();
     let mut records = patched_batch(35, &lie);
     let validated = validate_with_policy(&mut records, &Policy::default()).unwrap();
-    assert_eq!(validated.max_timestamp().as_millis(), NOW.as_millis() - 10);
+    assert_eq!(
+        validated.header().max_timestamp().as_millis(),
+        NOW.as_millis() - 10
+    );
     assert!(BatchView::parse(&records).unwrap().is_crc_valid());
 }
 
@@ -501,7 +511,7 @@ fn validation_stops_when_its_cpu_budget_is_exhausted() {
                 ..DEFAULT_ARRIVAL
             };
             let validated = validate(&mut bytes, &policy, arrival).unwrap();
-            assert_eq!(validated.max_timestamp(), NOW);
+            assert_eq!(validated.header().max_timestamp(), NOW);
             let stored = BatchView::parse(&bytes).unwrap();
             assert!(stored.is_crc_valid());
             assert_eq!(stored.records(4 << 20).unwrap().iter().count(), 1);

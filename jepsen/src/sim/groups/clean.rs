@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use ottla::coordinator::group::record::Record;
+use ottla_storage::time::WallMillis;
 
 use super::log::Log;
 use crate::rng::Rng;
@@ -11,7 +12,8 @@ use crate::rng::Rng;
 /// The records that remain of a log after cleaning.
 #[derive(Debug)]
 pub(super) struct Left<'l> {
-    pub(super) records: Vec<&'l Record>,
+    /// Each record with the timestamp of its batch.
+    pub(super) records: Vec<(&'l Record, WallMillis)>,
     /// The number of removed records. `tombstones_gone` counts the expired tombstones among them.
     pub(super) gone: usize,
     pub(super) tombstones_gone: usize,
@@ -48,7 +50,7 @@ pub(super) fn clean(log: &Log, cleaned: usize, forgotten: usize) -> Left<'_> {
                 left.gone += 1;
                 left.tombstones_gone += usize::from(!is_superseded);
             } else {
-                left.records.push(record);
+                left.records.push((record, batch.at));
             }
         }
     }
@@ -61,7 +63,6 @@ mod tests {
 
     use ottla::coordinator::group::names::MemberId;
     use ottla::coordinator::group::record::{ConsumerEpochValue, Fact};
-    use ottla_storage::time::WallMillis;
 
     use super::*;
     use crate::sim::groups::log::Batch;
@@ -89,7 +90,7 @@ mod tests {
         }
         let left = clean(&log, cleaned, forgotten);
         assert_eq!(left.gone + left.records.len(), 5);
-        left.records.iter().map(|it| it.fact.clone()).collect()
+        left.records.iter().map(|(it, _)| it.fact.clone()).collect()
     }
 
     #[test]

@@ -231,8 +231,8 @@ impl Coordinator {
 /// Builds a shard by replaying a log.
 pub(super) fn replayed(log: &Left<'_>) -> Shard {
     let mut shard = Shard::default();
-    for record in &log.records {
-        shard.replay((*record).clone());
+    for (record, at) in &log.records {
+        shard.replay((*record).clone(), *at);
     }
     shard
 }

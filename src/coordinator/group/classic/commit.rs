@@ -14,7 +14,7 @@ impl ClassicGroup {
     /// # Errors
     /// - The errors of `check_generation`.
     /// - `RebalanceInProgress` while the group waits for its leader's assignment.
-    pub fn check_commit(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
+    pub(crate) fn check_commit(&mut self, cx: &Cx<'_>, by: &Identity) -> Result<(), GroupError> {
         self.check_generation(by)?;
         if self.state == State::Completing {
             return Err(GroupError::RebalanceInProgress);
@@ -31,7 +31,7 @@ impl ClassicGroup {
     ///
     /// # Errors
     /// `UnknownMemberId`, `FencedInstanceId`, `IllegalGeneration`.
-    pub fn check_generation(&self, by: &Identity) -> Result<(), GroupError> {
+    pub(crate) fn check_generation(&self, by: &Identity) -> Result<(), GroupError> {
         if self.is_empty() && by.generation < 0 {
             // Allow the commit of an admin tool, or of a consumer with a manual assignment. The
             // group has no members to disturb.
@@ -52,7 +52,7 @@ impl ClassicGroup {
     ///
     /// # Errors
     /// `NonEmptyGroup`.
-    pub fn check_delete(&self) -> Result<(), GroupError> {
+    pub(crate) fn check_delete(&self) -> Result<(), GroupError> {
         let is_empty = self.is_empty();
         is_empty.then_some(()).ok_or(GroupError::NonEmptyGroup)
     }
@@ -63,7 +63,7 @@ impl ClassicGroup {
     /// # Errors
     /// `NonEmptyGroup` if the members are not consumers, because their subscriptions are then
     /// unknown.
-    pub fn check_delete_offsets(&self) -> Result<(), GroupError> {
+    pub(crate) fn check_delete_offsets(&self) -> Result<(), GroupError> {
         if self.is_empty() || self.is_of_consumers() {
             return Ok(());
         }
@@ -71,7 +71,7 @@ impl ClassicGroup {
     }
 
     /// The rule by which the group's offsets expire in its current state.
-    pub fn offsets_expire(&self) -> Expiry {
+    pub(crate) fn offsets_expire(&self) -> Expiry {
         if self.protocol_type.is_empty() {
             return Expiry::SinceCommit;
         }
@@ -86,7 +86,7 @@ impl ClassicGroup {
 
     /// Whether the members are consumers. Only then can the coordinator decode their subscriptions,
     /// or upgrade the group (KIP-848).
-    pub fn is_of_consumers(&self) -> bool {
+    pub(crate) fn is_of_consumers(&self) -> bool {
         &*self.protocol_type == CONSUMER
     }
 }

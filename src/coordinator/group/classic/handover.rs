@@ -16,7 +16,7 @@ impl ClassicGroup {
     /// Returns the members, so that the caller can upgrade this group to a consumer group. Waiting
     /// `JoinGroup` and `SyncGroup` requests fail with `RebalanceInProgress`, so that their clients
     /// join the new group.
-    pub fn into_members(mut self, fx: &mut Effects) -> Vec<ClassicMember> {
+    pub(crate) fn into_members(mut self, fx: &mut Effects) -> Vec<ClassicMember> {
         self.refuse_static_rejoins(fx);
         let members = self.members.iter();
         members
@@ -48,7 +48,7 @@ impl ClassicGroup {
     ///
     /// If the group has members, the caller must then [start](Self::start) it. If `members` omits
     /// any member of the consumer group, the caller must also call [rebalance](Self::rebalance).
-    pub fn of_members(
+    pub(crate) fn of_members(
         cx: &Cx<'_>,
         id: GroupId,
         generation: i32,

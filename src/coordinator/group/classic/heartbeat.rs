@@ -9,7 +9,13 @@ use crate::group::request::{AskId, Heartbeat, Identity, Response};
 
 impl ClassicGroup {
     /// Answers a `Heartbeat` request.
-    pub fn heartbeat(&mut self, cx: &Cx<'_>, ask: AskId, heartbeat: &Heartbeat, fx: &mut Effects) {
+    pub(crate) fn heartbeat(
+        &mut self,
+        cx: &Cx<'_>,
+        ask: AskId,
+        heartbeat: &Heartbeat,
+        fx: &mut Effects,
+    ) {
         let outcome = self.handle_heartbeat(cx, &heartbeat.by);
         fx.answer(ask, Response::Heartbeat(outcome));
     }

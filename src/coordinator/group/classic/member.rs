@@ -11,7 +11,7 @@ use crate::group::request::{AskId, Client, Join, Protocol};
 /// A classic member's identity, settings and assignment. A conversion to or from a consumer group
 /// passes the members in this form.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClassicMember {
+pub(crate) struct ClassicMember {
     /// The member id.
     pub member: MemberId,
     /// `group.instance.id`, if the member is static.
@@ -78,7 +78,7 @@ impl ClassicMember {
     }
 
     /// The member's metadata for a protocol. Empty if the member does not support that protocol.
-    pub fn metadata(&self, protocol: &str) -> Bytes {
+    pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         let protocol = self.protocols.iter().find(|own| &*own.name == protocol);
         protocol.map_or_else(Bytes::new, |own| own.metadata.clone())
     }

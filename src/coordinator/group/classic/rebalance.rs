@@ -18,7 +18,7 @@ const JOIN_PHASE_EXTENSION_MIN: Duration = Duration::from_secs(1);
 impl ClassicGroup {
     /// Handles all timers that are due. Afterwards the next deadline, if there is one, is in the
     /// future.
-    pub fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    pub(crate) fn tick(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         while let Some(timer) = self.timers.pop_due(cx.now) {
             match timer {
                 Timer::Join => self.handle_join_timeout(cx, fx),
@@ -30,7 +30,7 @@ impl ClassicGroup {
     }
 
     /// Starts a rebalance, in which all members must rejoin. `why` is logged.
-    pub fn rebalance(&mut self, cx: &Cx<'_>, why: fmt::Arguments<'_>, fx: &mut Effects) {
+    pub(crate) fn rebalance(&mut self, cx: &Cx<'_>, why: fmt::Arguments<'_>, fx: &mut Effects) {
         let generation = self.generation;
         fx.note(format_args!(
             "rebalance after generation {generation}: {why}"

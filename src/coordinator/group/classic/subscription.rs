@@ -31,7 +31,7 @@ impl Subscribed {
 impl ClassicGroup {
     /// The topics that the group subscribes to. Members that are not consumers subscribe to
     /// nothing.
-    pub fn subscribed(&self) -> Subscribed {
+    pub(crate) fn subscribed(&self) -> Subscribed {
         if !self.is_of_consumers() || self.members.is_empty() {
             return Subscribed::To(BTreeSet::new());
         }

@@ -47,7 +47,7 @@ impl ConsumerGroup {
     }
 
     /// Answers a classic member's `Heartbeat` request.
-    pub fn classic_heartbeat(
+    pub(crate) fn classic_heartbeat(
         &mut self,
         cx: &Cx<'_>,
         ask: AskId,
@@ -60,7 +60,13 @@ impl ConsumerGroup {
 
     /// Answers a `LeaveGroup` request, which can remove members of either protocol. Each named
     /// member gets its own result. If a member is named twice, both entries succeed.
-    pub fn classic_leave(&mut self, cx: &Cx<'_>, ask: AskId, leave: &Leave, fx: &mut Effects) {
+    pub(crate) fn classic_leave(
+        &mut self,
+        cx: &Cx<'_>,
+        ask: AskId,
+        leave: &Leave,
+        fx: &mut Effects,
+    ) {
         let mut gone = BTreeSet::new();
         let answers = leave.members.iter().map(|leaving| {
             let id = self.find_leaving_member(leaving)?;

@@ -37,7 +37,7 @@ use crate::group::request::{ConsumerHeartbeat, Partitions};
 ///   subscriptions are unknown.
 /// - [`GroupError::GroupMaxSizeReached`] or [`GroupError::InvalidRegularExpression`] if the
 ///   consumer group would refuse the member.
-pub fn check_upgrade(
+pub(crate) fn check_upgrade(
     classic: &ClassicValue,
     heartbeat: &ConsumerHeartbeat,
     cx: &Cx<'_>,
@@ -99,7 +99,12 @@ impl ConsumerGroup {
     /// Upgrades a classic group that has passed [`check_upgrade`]. The members keep their
     /// partitions. The heartbeat that caused the upgrade then starts a new epoch, so the classic
     /// members are asked to rejoin.
-    pub fn of_classic(cx: &Cx<'_>, id: GroupId, classic: ClassicGroup, fx: &mut Effects) -> Self {
+    pub(crate) fn of_classic(
+        cx: &Cx<'_>,
+        id: GroupId,
+        classic: ClassicGroup,
+        fx: &mut Effects,
+    ) -> Self {
         let mut group = Self::new(id);
         let epoch = classic.generation().max(1);
         let protocol = classic.protocol().cloned().unwrap_or_default();
@@ -162,7 +167,7 @@ impl ConsumerGroup {
 
     /// Whether the group should be downgraded to a classic group: it has members, all of them use
     /// the classic protocol, and the migration policy and the size limits allow the downgrade.
-    pub fn is_to_be_classic(&self, settings: &GroupConfig) -> bool {
+    pub(crate) fn is_to_be_classic(&self, settings: &GroupConfig) -> bool {
         let is_allowed = matches!(
             settings.consumer.migration,
             MigrationPolicy::Bidirectional | MigrationPolicy::Downgrade
@@ -180,7 +185,7 @@ impl ConsumerGroup {
     }
 
     /// Downgrades the group to a classic group, and starts a rebalance.
-    pub fn into_classic(self, cx: &Cx<'_>, fx: &mut Effects) -> ClassicGroup {
+    pub(crate) fn into_classic(self, cx: &Cx<'_>, fx: &mut Effects) -> ClassicGroup {
         let members = self.durable_state.members().iter();
         let members = members.filter_map(|(id, member)| {
             let classic = member.classic.as_ref()?;

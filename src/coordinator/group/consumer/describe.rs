@@ -34,7 +34,7 @@ impl ConsumerGroup {
     }
 
     /// The number of members, and the group epoch.
-    pub fn size_and_epoch(&self) -> (usize, i32) {
+    pub(crate) fn size_and_epoch(&self) -> (usize, i32) {
         (
             self.durable_state.members().len(),
             self.durable_state.epoch(),

@@ -77,7 +77,7 @@ pub fn check(heartbeat: &ConsumerHeartbeat, settings: &GroupConfig) -> Result<()
 impl ConsumerGroup {
     /// Answers a `ConsumerGroupHeartbeat` request. The caller must have validated the request with
     /// [`check`].
-    pub fn heartbeat(
+    pub(crate) fn heartbeat(
         &mut self,
         cx: &Cx<'_>,
         ask: AskId,

@@ -60,7 +60,11 @@ impl ConsumerGroup {
     /// # Errors
     /// [`GroupError::UnknownMemberId`], [`GroupError::UnsupportedVersion`],
     /// [`GroupError::IllegalGeneration`], [`GroupError::StaleMemberEpoch`].
-    pub fn check_commit(&self, by: &Identity, knows_epochs: bool) -> Result<MayCommit, GroupError> {
+    pub(crate) fn check_commit(
+        &self,
+        by: &Identity,
+        knows_epochs: bool,
+    ) -> Result<MayCommit, GroupError> {
         // Admin tools and consumers with a manual assignment send a negative generation. They may
         // commit while the group is empty.
         if by.generation < 0 && self.is_empty() {
@@ -92,7 +96,7 @@ impl ConsumerGroup {
     /// # Errors
     /// [`GroupError::UnknownMemberId`], [`GroupError::IllegalGeneration`],
     /// [`GroupError::StaleMemberEpoch`].
-    pub fn check_fetch(&self, by: &Identity) -> Result<(), GroupError> {
+    pub(crate) fn check_fetch(&self, by: &Identity) -> Result<(), GroupError> {
         if by.generation < 0 && by.member.is_empty() {
             return Ok(());
         }

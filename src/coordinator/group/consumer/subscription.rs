@@ -79,7 +79,7 @@ pub(super) struct UnresolvedPattern<'a> {
 
 impl ConsumerGroup {
     /// The names of all topics that members subscribe to, including topics that do not exist.
-    pub fn subscribed_topics(&self) -> BTreeSet<&Arc<str>> {
+    pub(crate) fn subscribed_topics(&self) -> BTreeSet<&Arc<str>> {
         self.durable_state.subscribed_topics()
     }
 

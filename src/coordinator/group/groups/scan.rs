@@ -152,7 +152,7 @@ impl Groups {
     /// Runs one bounded step of the background scan over the groups' committed offsets. The scan
     /// removes expired offsets, and moves the offsets of deleted or restored topics to other record
     /// keys. Does nothing if no scan is running or due.
-    pub fn sweep(&mut self, cx: &Cx<'_>) -> Outcomes {
+    pub(crate) fn sweep(&mut self, cx: &Cx<'_>) -> Outcomes {
         self.run_scan_step(cx, OFFSETS_PER_SCAN_STEP)
     }
 

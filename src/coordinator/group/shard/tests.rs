@@ -150,7 +150,8 @@ impl World {
     fn fail_over(&mut self) {
         self.shard = Shard::default();
         for record in self.log.clone() {
-            self.shard.replay(record);
+            let at = WallMillis::from_millis(1_000_000 + i64::try_from(self.now).unwrap());
+            self.shard.replay(record, at);
         }
         self.start_shard();
     }

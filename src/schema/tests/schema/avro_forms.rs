@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use super::{avro, fails, record};
+use crate::EncodeValue as _;
 use ottla_schema::Format::Avro;
 use ottla_schema::Message::First;
 use ottla_schema::{Import, Schema, SchemaError};
@@ -248,7 +249,7 @@ fn an_unusable_avro_default_does_no_harm_until_it_is_needed() {
     let schema = avro(&with_default(&json!("string"), &Value::Null));
     assert!(schema.incompatibilities(&schema).is_empty());
     assert_eq!(schema.decode(&First, b"\x02x").unwrap(), json!({"a": "x"}));
-    fails(schema.encode(&First, &json!({})), "(default)");
+    fails(schema.encode_value(&First, &json!({})), "(default)");
 }
 
 #[test]
@@ -265,7 +266,7 @@ fn the_default_of_an_avro_double_may_be_a_string() {
     let schema = avro(&with_default(&json!("double"), &json!("1.5")));
     assert!(schema.canonical().contains(r#""default":"1.5""#));
     assert_eq!(
-        schema.encode(&First, &json!({})).unwrap().1,
+        schema.encode_value(&First, &json!({})).unwrap().1,
         1.5_f64.to_le_bytes()
     );
 }
@@ -285,7 +286,7 @@ fn an_avro_decimal_needs_only_its_scale() {
         decimal["logicalType"] = "decimal".into();
         let schema = avro(&decimal);
         assert_eq!(schema.decode(&First, &[123]).unwrap(), shown);
-        assert_eq!(schema.encode(&First, &json!(shown)).unwrap().1, [123]);
+        assert_eq!(schema.encode_value(&First, &json!(shown)).unwrap().1, [123]);
     }
 }
 
@@ -293,7 +294,7 @@ fn an_avro_decimal_needs_only_its_scale() {
 #[test]
 fn an_invalid_avro_decimal_also_takes_base64() {
     let invalid = json!({"type": "bytes", "logicalType": "decimal", "precision": 3, "scale": 5});
-    let encode = |schema: &Value, text: &str| avro(schema).encode(&First, &json!(text));
+    let encode = |schema: &Value, text: &str| avro(schema).encode_value(&First, &json!(text));
     assert_eq!(encode(&invalid, "ew==").unwrap().1, [123]);
     fails(encode(&invalid, "1234"), "both a number and base64");
     let union = json!([invalid, "string"]);

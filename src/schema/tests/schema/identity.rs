@@ -4,6 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::json;
 
 use super::{avro, fails, proto3, record};
+use crate::EncodeValue as _;
 use ottla_schema::Format::{Avro, Json, Protobuf};
 use ottla_schema::{Import, Message, Schema};
 
@@ -159,7 +160,7 @@ fn nested_messages_keep_the_positions_that_java_writes() {
         assert_eq!(usual.normalized(), java.normalized());
         let normalized = Schema::parse(Protobuf, &java.normalized(), &[]).unwrap();
         let inner = Message::Named("M.Inner".to_owned());
-        let indexes = |schema: &Schema| schema.encode(&inner, &json!({})).unwrap().0;
+        let indexes = |schema: &Schema| schema.encode_value(&inner, &json!({})).unwrap().0;
         assert_eq!([&java, &normalized].map(indexes), [[4, 0, 2], [4, 0, 0]]);
     }
 }

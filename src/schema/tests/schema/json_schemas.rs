@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{fails, json_schema};
+use crate::EncodeValue as _;
 use ottla_schema::Format::Json;
 use ottla_schema::Message::First;
 use ottla_schema::{Import, Schema, identity};
@@ -28,7 +29,7 @@ fn validation_follows_the_specification() {
         };
         for verdict in ["valid", "invalid"] {
             for value in case[verdict].as_array().unwrap() {
-                if schema.encode(&First, value).is_ok() != (verdict == "valid") {
+                if schema.encode_value(&First, value).is_ok() != (verdict == "valid") {
                     wrong.push(format!("{name}: {value} is {verdict}"));
                 }
             }
@@ -47,9 +48,11 @@ fn a_schema_extends_the_dynamic_anchor_of_its_reference() {
         text: &tree.to_string(),
     };
     let schema = Schema::parse(Json, &strict.to_string(), &[import]).unwrap();
-    schema.encode(&First, &json!({"children": [{}]})).unwrap();
+    schema
+        .encode_value(&First, &json!({"children": [{}]}))
+        .unwrap();
     fails(
-        schema.encode(&First, &json!({"children": [{"other": 1}]})),
+        schema.encode_value(&First, &json!({"children": [{"other": 1}]})),
         "/children/0/other: ",
     );
 }
@@ -65,8 +68,8 @@ fn references_that_resolve_only_leniently_stay_valid() {
         json!({"$ref": "#/b/not", "b": {"$id": "b", "not": {"$ref": "#/definitions/a"}}, "definitions": inner}),
     ] {
         let schema = json_schema(&source);
-        schema.encode(&First, &json!("x")).unwrap();
-        fails(schema.encode(&First, &json!(1)), "type string");
+        schema.encode_value(&First, &json!("x")).unwrap();
+        fails(schema.encode_value(&First, &json!(1)), "type string");
     }
 }
 

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{avro, fails, json_schema, proto3, record};
+use crate::EncodeValue as _;
 use ottla_schema::Format::{Avro, Json, Protobuf};
 use ottla_schema::Message::First;
 use ottla_schema::limits::{IMPORTS_MAX, SCHEMA_BYTES_MAX};
@@ -155,9 +156,9 @@ fn chains_and_cycles_of_references() {
     let long = chain(1000);
     assert!(short.incompatibilities(&short).is_empty());
     assert!(long.incompatibilities(&long)[0].contains("limit"));
-    fails(short.encode(&First, &json!(1)), "limit");
+    fails(short.encode_value(&First, &json!(1)), "limit");
     fails(
-        json_schema(&json!({"not": {"$ref": "#"}})).encode(&First, &json!(1)),
+        json_schema(&json!({"not": {"$ref": "#"}})).encode_value(&First, &json!(1)),
         "limit",
     );
 }
@@ -183,7 +184,7 @@ fn deep_records() {
     let list = avro(&record("R", &json!(["null", "R"])));
     let bytes = |depth| [vec![2; depth], vec![0]].concat();
     assert_eq!(
-        list.encode(&First, &list.decode(&First, &bytes(49)).unwrap())
+        list.encode_value(&First, &list.decode(&First, &bytes(49)).unwrap())
             .unwrap()
             .1,
         bytes(49)
@@ -196,7 +197,7 @@ fn deep_records() {
     fails(nested(101), "nesting");
     let mut endless = record("R", &json!("R"));
     endless["fields"][0]["default"] = json!({});
-    fails(avro(&endless).encode(&First, &json!({})), "nesting");
+    fails(avro(&endless).encode_value(&First, &json!({})), "nesting");
 
     let schema = proto3("message M { M m = 1; }");
     let bytes = |depth| {
@@ -207,8 +208,11 @@ fn deep_records() {
         })
     };
     let deepest = schema.decode(&First, &bytes(100)).unwrap();
-    assert_eq!(schema.encode(&First, &deepest).unwrap().1, bytes(100));
-    fails(schema.encode(&First, &json!({"m": deepest})), "nesting");
+    assert_eq!(schema.encode_value(&First, &deepest).unwrap().1, bytes(100));
+    fails(
+        schema.encode_value(&First, &json!({"m": deepest})),
+        "nesting",
+    );
     fails(schema.decode(&First, &bytes(5000)), "nesting");
     assert!(
         decode_raw_protobuf(&bytes(5000))
@@ -245,7 +249,7 @@ fn large_records() {
 fn unions_with_exponentially_many_readings() {
     let schema = avro(&record("A", &json!(["A", record("B", &json!(["A", "B"]))])));
     fails(
-        schema.encode(&First, &nest("{\"a\":", "1", "}", 45).parse().unwrap()),
+        schema.encode_value(&First, &nest("{\"a\":", "1", "}", 45).parse().unwrap()),
         "limit",
     );
 }

@@ -16,7 +16,26 @@ mod records;
 
 use serde_json::{Value, json};
 
-use ottla_schema::{Format, Schema};
+use ottla_schema::{Format, Message, RecordError, Schema, exact};
+
+trait EncodeValue {
+    /// Encodes the text of `value`, as `ottla produce` does.
+    fn encode_value(
+        &self,
+        message: &Message,
+        value: &Value,
+    ) -> Result<(Vec<u8>, Vec<u8>), RecordError>;
+}
+
+impl EncodeValue for Schema {
+    fn encode_value(
+        &self,
+        message: &Message,
+        value: &Value,
+    ) -> Result<(Vec<u8>, Vec<u8>), RecordError> {
+        exact::encode(self, message, value.to_string().as_bytes())
+    }
+}
 
 fn avro(schema: &Value) -> Schema {
     Schema::parse(Format::Avro, &schema.to_string(), &[]).unwrap()

@@ -8,6 +8,7 @@ use prost_reflect::prost_types::FileDescriptorProto;
 use serde_json::{Value, json};
 
 use super::{fails, proto3};
+use crate::EncodeValue as _;
 use ottla_schema::Format::Protobuf;
 use ottla_schema::Message::{First, Named};
 use ottla_schema::admission::flaw;
@@ -29,7 +30,7 @@ fn printed(schema: &Schema) -> String {
 
 #[track_caller]
 fn both_ways(schema: &Schema, value: &Value, bytes: &[u8]) {
-    assert_eq!(schema.encode(&First, value).unwrap().1, bytes);
+    assert_eq!(schema.encode_value(&First, value).unwrap().1, bytes);
     assert_eq!(&schema.decode(&First, bytes).unwrap(), value);
 }
 
@@ -121,11 +122,11 @@ fn similar_fields_keep_their_names_in_records() {
     );
     let value = json!({"_id": 1, "id": 0, "ID": 3, "user_name": 0, "username": 5});
     both_ways(&schema, &value, b"\x08\x01\x10\0\x18\x03\x28\x05");
-    let by_json_name = schema.encode(&First, &json!({"userName": 4}));
+    let by_json_name = schema.encode_value(&First, &json!({"userName": 4}));
     assert_eq!(by_json_name.unwrap().1, b"\x20\x04");
     let twins = proto3("message M { int32 a_b = 1; int32 a__b = 2; }");
     both_ways(&twins, &json!({"a_b": 1, "a__b": 2}), b"\x08\x01\x10\x02");
-    fails(twins.encode(&First, &json!({"aB": 1})), "no field");
+    fails(twins.encode_value(&First, &json!({"aB": 1})), "no field");
     // Python refuses a descriptor in which a oneof has the name of a field.
     let bytes = BASE64_STANDARD
         .decode(schema.serialized().unwrap())
@@ -158,7 +159,9 @@ fn enums_share_a_constant_in_records() {
     );
     let value = json!({"a": "X", "b": "X", "c": "X"});
     both_ways(&schema, &value, b"\x08\x01\x10\x02\x18\x03");
-    schema.encode(&Named("db-1.M".to_owned()), &value).unwrap();
+    schema
+        .encode_value(&Named("db-1.M".to_owned()), &value)
+        .unwrap();
 }
 
 #[test]

@@ -4,6 +4,8 @@
 use ottla_schema::identity::{has_same_indexes, key};
 use ottla_schema::{Format, Schema};
 
+use crate::EncodeValue as _;
+
 fn parse(text: &str) -> Schema {
     Schema::parse(Format::Protobuf, text, &[]).unwrap_or_else(|error| panic!("{error}\n{text}"))
 }
@@ -143,7 +145,10 @@ fn whatever_java_prints_has_the_key_of_the_registered_schema() {
             reordered += usize::from(printed.canonical() != registered.canonical());
             let indexes = |schema: &Schema, name: &String| {
                 let message = ottla_schema::Message::Named(name.clone());
-                schema.encode(&message, &serde_json::json!({})).unwrap().0
+                schema
+                    .encode_value(&message, &serde_json::json!({}))
+                    .unwrap()
+                    .0
             };
             let names = registered.record_names();
             let moves = names

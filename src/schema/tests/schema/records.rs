@@ -3,13 +3,18 @@
 use serde_json::{Value, json};
 
 use super::{avro, fails, json_schema, proto3, record};
+use crate::EncodeValue as _;
 use ottla_schema::Message::{self, First};
 use ottla_schema::{Schema, decode_raw_protobuf, id};
 
 #[track_caller]
 fn both_ways(schema: &Schema, value: &Value, bytes: &[u8]) {
     assert_eq!(&schema.decode(&First, bytes).unwrap(), value);
-    assert_eq!(schema.encode(&First, value).unwrap().1, bytes, "{value}");
+    assert_eq!(
+        schema.encode_value(&First, value).unwrap().1,
+        bytes,
+        "{value}"
+    );
 }
 
 fn logical(base: &str, name: &str) -> Value {
@@ -103,7 +108,7 @@ fn a_double_keeps_its_last_bit() {
         let spread = (1..500_u64).map(|n| f64::from_bits(n.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
         for number in spread.filter(|it| it.is_finite()).chain([f64::MAX, 5e-324]) {
             let typed = format!(r#"{{"a":{number:e}}}"#).parse().unwrap();
-            let (_, bytes) = schema.encode(&First, &typed).unwrap();
+            let (_, bytes) = schema.encode_value(&First, &typed).unwrap();
             let shown = schema.decode(&First, &bytes).unwrap()["a"].to_string();
             assert_eq!(shown.parse().map(f64::to_bits), Ok(number.to_bits()));
         }
@@ -117,7 +122,10 @@ fn avro_takes_tags_and_defaults() {
         {"name": "b", "type": "bytes", "default": "\u{ff}"},
     ]}));
     assert_eq!(
-        schema.encode(&First, &json!({"a": {"long": 2}})).unwrap().1,
+        schema
+            .encode_value(&First, &json!({"a": {"long": 2}}))
+            .unwrap()
+            .1,
         b"\x02\x04\x02\xff"
     );
 }
@@ -128,7 +136,7 @@ fn avro_text_prefers_a_string_and_a_default_takes_the_first_branch() {
         {"name": "a", "type": ["bytes", "string"], "default": "x"},
         {"name": "b", "type": ["float", "double"], "default": 0},
     ]}));
-    let encode = |value| schema.encode(&First, &value).unwrap().1;
+    let encode = |value| schema.encode_value(&First, &value).unwrap().1;
     assert_eq!(encode(json!({"a": "test"})), b"\x02\x08test\0\0\0\0\0");
     assert_eq!(encode(json!({})), b"\0\x02x\0\0\0\0\0");
 }
@@ -157,7 +165,7 @@ fn avro_neither_rounds_nor_drops() {
         ),
         (optional, json!({}), "/a: the field is missing"),
     ] {
-        fails(avro(&schema).encode(&First, &value), reason);
+        fails(avro(&schema).encode_value(&First, &value), reason);
     }
 }
 
@@ -207,10 +215,16 @@ fn protobuf_drops_nothing() {
     let schema = proto3("message M { oneof o { uint32 a = 1; M b = 2; } }");
     assert_eq!(schema.decode(&First, b"\x18\x05").unwrap(), json!({"3": 5}));
     fails(schema.decode(&First, b"\x08\x05\0"), "tag");
-    fails(schema.encode(&First, &json!({"c": 1})), "no field \"c\"");
-    fails(schema.encode(&First, &json!({"a": 1, "b": {}})), "only one");
     fails(
-        schema.encode(&First, &json!({"b": {"a": -1}})),
+        schema.encode_value(&First, &json!({"c": 1})),
+        "no field \"c\"",
+    );
+    fails(
+        schema.encode_value(&First, &json!({"a": 1, "b": {}})),
+        "only one",
+    );
+    fails(
+        schema.encode_value(&First, &json!({"b": {"a": -1}})),
         "/b/a: expected",
     );
 }
@@ -221,10 +235,10 @@ fn indexes_may_count_map_entries_or_not() {
         "package p; message M { map<bool, bool> m = 1;
         message A { bool a = 1; } message B { bool b = 2; } }",
     );
-    assert_eq!(schema.encode(&First, &json!({})).unwrap().0, [0]);
+    assert_eq!(schema.encode_value(&First, &json!({})).unwrap().0, [0]);
     assert_eq!(
         schema
-            .encode(&Message::Named("M.B".into()), &json!({}))
+            .encode_value(&Message::Named("M.B".into()), &json!({}))
             .unwrap()
             .0,
         [4, 0, 4]
@@ -271,10 +285,13 @@ fn json_values_are_validated() {
     for case in cases.as_array().unwrap() {
         let schema = json_schema(&case[0]);
         both_ways(&schema, &case[1], case[1].to_string().as_bytes());
-        fails(schema.encode(&First, &case[2]), case[3].as_str().unwrap());
+        fails(
+            schema.encode_value(&First, &case[2]),
+            case[3].as_str().unwrap(),
+        );
     }
     let schema = json_schema(&json!({"not": {"pattern": "(?=a)"}}));
-    fails(schema.encode(&First, &json!("a")), "look-around");
+    fails(schema.encode_value(&First, &json!("a")), "look-around");
     fails(schema.decode(&First, b"1 2"), "trailing");
     assert_eq!(
         schema.decode(&First, b"1.00000000000000000001").unwrap(),

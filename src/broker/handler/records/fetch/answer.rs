@@ -208,7 +208,7 @@ fn create_session(cx: &Context, admitted: &AdmittedFetch) -> i32 {
     let ask = &admitted.fetch.session;
     let visit = &admitted.visit;
     let holder = (!ask.is_follower).then(|| cx.memory_account());
-    let id = lock_session_cache(cx).create_within_client_memory_limit(
+    let id = lock_session_cache(cx).create(
         holder.as_ref(),
         clock::mono(),
         ask,
