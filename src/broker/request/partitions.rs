@@ -1,6 +1,8 @@
 //! Finds the local replica for a topic and partition in a request, or the error that the client
 //! should get.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -368,6 +370,40 @@ pub(crate) fn leader_hint(
     partition: i32,
 ) -> Option<(BrokerId, i32)> {
     leader_of(image, topic, partition).filter(|(leader, _)| *leader != cx.broker.id)
+}
+
+/// The leaders that one response names, with their endpoints.
+#[derive(Default)]
+pub(crate) struct LeaderHints(BTreeMap<i32, (String, i32, Option<String>)>);
+
+impl LeaderHints {
+    /// Returns the id and the epoch of the partition's [`leader_hint`], or -1 for both.
+    pub(crate) fn add(
+        &mut self,
+        cx: &Context,
+        image: &MetadataImage,
+        topic: TopicId,
+        partition: i32,
+    ) -> (i32, i32) {
+        let Some((leader, leader_epoch)) = leader_hint(cx, image, topic, partition) else {
+            return (-1, -1);
+        };
+        if let Some(endpoint) = advertised_endpoint(cx, image, leader) {
+            self.0.insert(leader.get(), endpoint);
+        }
+        (leader.get(), leader_epoch)
+    }
+
+    /// Each API has its own type of endpoint, which `build` makes from the id, host, port and rack.
+    pub(crate) fn into_endpoints<E>(
+        self,
+        build: fn(i32, Cow<'static, str>, i32, Option<Cow<'static, str>>) -> E,
+    ) -> Vec<E> {
+        let endpoints = self.0.into_iter();
+        endpoints
+            .map(|(id, (host, port, rack))| build(id, host.into(), port, rack.map(Into::into)))
+            .collect()
+    }
 }
 
 /// Whether a broker is advertised to clients. A fenced broker is not, because its registered

@@ -576,7 +576,7 @@ fn finish_request(cx: &Context, resolved: &ResolvedRequest, wait: &PendingResult
     }
     let image = cx.broker.metadata.load();
     let mut responses: Vec<_> = resolved.topics.iter().map(empty_topic_response).collect();
-    let mut leaders = BTreeMap::new();
+    let mut leaders = partitions::LeaderHints::default();
     for (index, (batch, outcome)) in resolved.batches.iter().zip(outcomes).enumerate() {
         let mut response = match (&batch.target, outcome) {
             (Err(code @ (ErrorCode::PolicyViolation | ErrorCode::NotEnoughReplicas)), _)
@@ -603,14 +603,26 @@ fn finish_request(cx: &Context, resolved: &ResolvedRequest, wait: &PendingResult
             },
         };
         transaction::untrack_batch_unless_retriable(cx, batch, response.error_code);
-        if response.error_code == ErrorCode::NotLeaderOrFollower {
-            response.current_leader = hint_at_leader(cx, &image, resolved, batch, &mut leaders);
+        if response.error_code == ErrorCode::NotLeaderOrFollower
+            && let Some(topic) = resolved.topics.get(batch.topic)
+        {
+            let topic = ottla_metadata::TopicId::new(topic.id);
+            let (leader_id, leader_epoch) = leaders.add(cx, &image, topic, batch.partition);
+            response.current_leader = LeaderIdAndEpoch {
+                leader_id,
+                leader_epoch,
+            };
         }
         if let Some(topic) = responses.get_mut(batch.topic) {
             topic.partition_responses.push(response);
         }
     }
-    let node_endpoints = leaders.into_values().collect();
+    let node_endpoints = leaders.into_endpoints(|node_id, host, port, rack| NodeEndpoint {
+        node_id,
+        host,
+        port,
+        rack,
+    });
     let response = ProduceResponse {
         responses,
         node_endpoints,
@@ -670,39 +682,5 @@ fn to_record_error(record: &RejectedRecord) -> BatchIndexAndErrorMessage<'static
     BatchIndexAndErrorMessage {
         batch_index: i32::try_from(record.index).unwrap_or(i32::MAX),
         batch_index_error_message: Some(Cow::Owned(record.reason.to_string())),
-    }
-}
-
-/// Returns the partition's current leader as a hint for the client, and adds that leader's
-/// endpoint, if known, to `leaders`.
-fn hint_at_leader(
-    cx: &Context,
-    image: &MetadataImage,
-    resolved: &ResolvedRequest,
-    batch: &PartitionBatch,
-    leaders: &mut BTreeMap<i32, NodeEndpoint<'static>>,
-) -> LeaderIdAndEpoch {
-    let topic = resolved
-        .topics
-        .get(batch.topic)
-        .map(|topic| ottla_metadata::TopicId::new(topic.id));
-    let hint = topic.and_then(|topic| partitions::leader_hint(cx, image, topic, batch.partition));
-    let Some((leader, leader_epoch)) = hint else {
-        return LeaderIdAndEpoch::default();
-    };
-    let leader_id = leader.get();
-    if let Some((host, port, rack)) = partitions::advertised_endpoint(cx, image, leader) {
-        let rack = rack.map(Cow::Owned);
-        let endpoint = NodeEndpoint {
-            node_id: leader_id,
-            host: Cow::Owned(host),
-            port,
-            rack,
-        };
-        leaders.insert(leader_id, endpoint);
-    }
-    LeaderIdAndEpoch {
-        leader_id,
-        leader_epoch,
     }
 }

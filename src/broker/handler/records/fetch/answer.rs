@@ -5,10 +5,9 @@
 //! offsets that were last sent to the client.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ottla_metadata::{BrokerId, TopicId};
+use ottla_metadata::BrokerId;
 use ottla_storage::FileRange;
 use ottla_telemetry::clock;
 use ottla_wire::Uuid;
@@ -98,7 +97,14 @@ pub(super) fn answer(cx: &Context, admitted: &AdmittedFetch, mut results: FetchR
             .unwrap_or(-1),
         session_id,
         responses: parts.take_topics(),
-        node_endpoints: parts.leaders.into_values().collect(),
+        node_endpoints: parts
+            .leaders
+            .into_endpoints(|node_id, host, port, rack| NodeEndpoint {
+                node_id,
+                host,
+                port,
+                rack,
+            }),
         ..FetchResponse::default()
     };
     if viewpoint.follower.is_none() {
@@ -117,7 +123,7 @@ struct ResponseParts<'a> {
     topics: Vec<(&'a TopicKey, usize)>,
     is_read_committed: bool,
     files: Vec<FileSlice>,
-    leaders: BTreeMap<i32, NodeEndpoint<'static>>,
+    leaders: partitions::LeaderHints,
 }
 
 impl<'a> ResponseParts<'a> {
@@ -160,7 +166,12 @@ impl<'a> ResponseParts<'a> {
             && is_leader_change_error(data.error_code)
             && cx.version >= FIRST_VERSION_WITH_NODE_ENDPOINTS
         {
-            data.current_leader = hint_at_leader(cx, id, key.partition, &mut self.leaders);
+            let image = cx.broker.metadata.load();
+            let (leader_id, leader_epoch) = self.leaders.add(cx, &image, id, key.partition);
+            data.current_leader = LeaderIdAndEpoch {
+                leader_id,
+                leader_epoch,
+            };
         }
         self.enter_topic(&key.topic);
         self.partitions.push(data);
@@ -287,32 +298,4 @@ fn is_leader_change_error(code: ErrorCode) -> bool {
         code,
         ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch
     )
-}
-
-/// Returns the partition's current leader, and adds that leader's endpoint, if known, to `leaders`.
-fn hint_at_leader(
-    cx: &Context,
-    topic: TopicId,
-    partition: i32,
-    leaders: &mut BTreeMap<i32, NodeEndpoint<'static>>,
-) -> LeaderIdAndEpoch {
-    let image = &**cx.broker.metadata.load();
-    let Some((leader, leader_epoch)) = partitions::leader_hint(cx, image, topic, partition) else {
-        return LeaderIdAndEpoch::default();
-    };
-    let leader_id = leader.get();
-    if let Some((host, port, rack)) = partitions::advertised_endpoint(cx, image, leader) {
-        let rack = rack.map(Cow::Owned);
-        let endpoint = NodeEndpoint {
-            node_id: leader_id,
-            host: Cow::Owned(host),
-            port,
-            rack,
-        };
-        leaders.insert(leader_id, endpoint);
-    }
-    LeaderIdAndEpoch {
-        leader_id,
-        leader_epoch,
-    }
 }
