@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, bail};
-use ottla_client::Client;
+use ottla_client::{Client, Refused};
 use ottla_config::keys::{broker_keys, group_keys, topic_keys};
 use ottla_config::{ConfigSource, Overrides, TopicConfig};
 use ottla_telemetry::listing::listed;
@@ -346,7 +346,10 @@ pub async fn alter(
         );
         if !(has_lost_controller && waiting.pause(message).await) {
             let whose = format!("{subject} {}", refused.resource_name);
-            bail!("{}: {message}", whose.trim_end());
+            bail!(Refused {
+                code: refused.error_code,
+                message: format!("{}: {message}", whose.trim_end())
+            });
         }
     }
 }

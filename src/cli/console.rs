@@ -5,7 +5,7 @@ use std::sync::Arc;
 use clap::FromArgMatches as _;
 use ottla_cli_base::embedded::{self, Outcome};
 use ottla_cli_base::{say, value};
-use ottla_client::{ClientError, Relay, if_denied, message};
+use ottla_client::{Relay, code_of, if_denied, message};
 use ottla_encoding::registry::Refusal;
 use ottla_wire::error_code::ErrorCode;
 
@@ -37,7 +37,7 @@ async fn error_of(arguments: Vec<String>) -> Option<String> {
     if error.is::<Denied>() {
         return None;
     }
-    let code = error.downcast_ref().and_then(ClientError::code);
+    let code = code_of(&error);
     embedded::note(|facts| {
         facts.lacks_authorizer = code == Some(ErrorCode::SecurityDisabled);
         facts.lacks_registry = Refusal::code_of(&error) == Refusal::DISABLED;

@@ -28,7 +28,7 @@ pub(super) use self::delete::{delete_request, is_internal, protected};
 pub(crate) use self::deleted::{how_to_restore, restorable};
 pub(super) use self::describe::topic_id;
 pub(super) use self::eligible::{Eligible, eligible_leaders};
-pub(super) use self::grow::{GrowthRefused, add_partitions};
+pub(super) use self::grow::add_partitions;
 pub(super) use self::settings::{MIN_INSYNC_REPLICAS, described, min_insync_replicas, settings};
 use ottla_cli_base::output::{OutputFormat, Report, Table, print};
 use ottla_client::if_denied;

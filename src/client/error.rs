@@ -117,7 +117,7 @@ pub enum ClientError {
 
 impl ClientError {
     /// The error code, if a broker has answered with one.
-    pub const fn code(&self) -> Option<ErrorCode> {
+    const fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Told { code, .. }
             | Self::Refused { code, .. }
@@ -149,6 +149,20 @@ pub fn told(code: ErrorCode, message: Option<&str>) -> Result<(), ClientError> {
     let message = message.filter(|text| !text.is_empty());
     let message = message.unwrap_or_else(|| code.message()).to_owned();
     Err(ClientError::Told { code, message })
+}
+
+/// A broker's refusal, in words that a command has chosen.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Refused {
+    pub code: ErrorCode,
+    pub message: String,
+}
+
+/// The error code of a failure, if a broker has answered with one.
+pub fn code_of(error: &anyhow::Error) -> Option<ErrorCode> {
+    let refused = error.downcast_ref().map(|it: &Refused| it.code);
+    refused.or_else(|| error.downcast_ref().and_then(ClientError::code))
 }
 
 /// Formats the error and its causes. Omits a cause that the preceding text already contains.

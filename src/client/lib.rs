@@ -59,7 +59,7 @@ pub use self::committed::{
     fetch_request, read_committed, read_fetched,
 };
 pub use self::coordinator::{Coordinator, CoordinatorCall, is_elsewhere};
-pub use self::error::{ClientError, Said, if_denied, message, printable, told};
+pub use self::error::{ClientError, Refused, Said, code_of, if_denied, message, printable, told};
 pub use self::link::Link;
 pub use self::metadata::Broker;
 pub use self::metadata::{Metadata, Partition, Topic};

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use ottla_cli_base::configs::{self, Change, Kind};
 use ottla_cli_base::say;
 use ottla_cli_base::share::{self, Start};
-use ottla_client::{Client, ClientError, message, told};
+use ottla_client::{Client, ClientError, code_of, message, told};
 use ottla_config::Secret;
 use ottla_encoding::registry::{Registry, segment};
 use ottla_metadata::acl::{Acl, Permission};
@@ -65,7 +65,8 @@ impl<'a> Executor<'a> {
             {
                 return vec![refusal];
             }
-            let may_be_granted = is_denial(&error) && steps.iter().any(|it| grants(it, caller));
+            let is_denial = code_of(&error).is_some_and(ErrorCode::is_denial);
+            let may_be_granted = is_denial && steps.iter().any(|it| grants(it, caller));
             if may_be_granted || steps.iter().any(|earlier| depends_on(step, earlier)) {
                 say(&format!(
                     "warning: this fails unless an earlier step of the plan makes it valid: {refusal}"
@@ -241,14 +242,6 @@ fn depends_on(step: &Step, earlier: &Step) -> bool {
         }
         _ => false,
     }
-}
-
-fn is_denial(error: &anyhow::Error) -> bool {
-    let of_growth = error
-        .downcast_ref()
-        .map(|it: &topic::GrowthRefused| it.code);
-    let code = of_growth.or_else(|| error.downcast_ref().and_then(ClientError::code));
-    code.is_some_and(ErrorCode::is_denial)
 }
 
 /// Whether a step may give the caller a permission.

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use anyhow::{Result, bail};
 use ottla_cli_base::say;
-use ottla_client::{Client, Topics};
+use ottla_client::{Client, Refused, Topics};
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsTopic};
@@ -51,20 +51,12 @@ pub(crate) async fn add_partitions(
     let mut outcomes = Outcomes::default();
     extend(client, topics, count, is_dry_run, &mut outcomes).await?;
     match outcomes.topics.into_iter().find(|it| it.code.is_error()) {
-        Some(failed) => bail!(GrowthRefused {
+        Some(failed) => bail!(Refused {
             code: failed.code,
             message: failed.message.unwrap_or_default(),
         }),
         None => Ok(()),
     }
-}
-
-/// A broker has refused to add partitions.
-#[derive(Debug, thiserror::Error)]
-#[error("{message}")]
-pub(crate) struct GrowthRefused {
-    pub(crate) code: ErrorCode,
-    message: String,
 }
 
 /// Returns whether any topic has grown, or would grow.

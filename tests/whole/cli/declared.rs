@@ -241,6 +241,40 @@ fn a_restricted_export_manages_only_what_it_saw() {
 }
 
 #[test]
+fn a_plan_may_grant_the_rights_that_its_later_steps_need() {
+    let lab = secured(&[]);
+    lab.write("pw.txt", "first-secret");
+    lab.admin("topic create orders -p 1");
+    lab.admin("user create alice --new-password-file pw.txt");
+    lab.admin("acl add --allow alice --operation all --cluster");
+    lab.admin(
+        "acl add --allow alice --operation describe --operation describe-configs --topic orders",
+    );
+    let file = r#"
+        [topic.orders]
+        partitions = 2
+        retention.ms = "300d"
+
+        [[acl]]
+        allow = "alice"
+        operations = ["alter", "alter-configs"]
+        topic = "orders"
+    "#;
+    lab.write("grant.toml", file);
+    let said = lab.try_as(
+        "alice",
+        "first-secret",
+        "apply grant.toml --yes --allow more-partitions",
+        "",
+    );
+    said.assert_said(
+        0,
+        &["fails unless an earlier step of the plan makes it valid"],
+    );
+    assert_eq!(lab.admin("diff grant.toml"), "no differences\n");
+}
+
+#[test]
 fn mistakes_in_the_topics_of_a_queue_are_pointed_out() {
     let lab = Lab::with(super::GROUPS);
     let file = "owns.groups = 'q'\n[queue.q]\ntopics = ['jobs']\nerrors.deadletterqueue.topic.name = 'dlq.q'";
