@@ -2,7 +2,6 @@
 
 mod dormant;
 mod log_level;
-mod permissions;
 mod settings;
 
 use std::path::PathBuf;
@@ -121,8 +120,7 @@ pub(super) fn run(command: Command, server: &Server<'_>) -> Result<()> {
     ottla_telemetry::start()?;
     raise_descriptor_limit();
     config.report_unused();
-    let dirs = config.storage.dirs.clone();
-    (server.run_node)(config).map_err(|error| permissions::explain(error, &dirs))
+    (server.run_node)(config)
 }
 
 /// Raises the limit on open files as far as allowed, because each connection and each segment in

@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::VERSION;
 use crate::config::NodeConfig;
 use crate::monitor::dump;
-use crate::node::{Disks, Ending, Node, StartError, systemd};
+use crate::node::{Disks, Ending, Node, StartError, permissions, systemd};
 use crate::offline::{import, recovery, restore};
 use crate::telemetry::facts::temporary_data_warning;
 
@@ -29,9 +29,11 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>, disks: &Disks) -> Exit
         version: VERSION,
         dumps: &dump::DUMPS.map(|(name, _)| name),
         run_node: &|config| {
+            let dirs = config.storage.dirs.clone();
             run_node(config, disks)
                 .inspect_err(|error| final_code.set(systemd::exit_code_to_prevent_restart(error)))
                 .map_err(systemd::add_read_only_filesystem_hint)
+                .map_err(|error| permissions::explain(error, &dirs))
         },
         prepare_recovery: &|request| Ok(recovery::prepare(request, disks)?),
         import_kafka: import::run,

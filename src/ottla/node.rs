@@ -26,6 +26,7 @@ use std::time::Duration;
 use ottla_fetcher::Fetchers;
 use ottla_quorum::QuorumError;
 use ottla_runtime::task;
+use rustix::io::Errno;
 use tokio::sync::watch;
 
 use crate::broker::Broker;
@@ -61,6 +62,7 @@ mod mistyped;
 mod names;
 mod old_brokers;
 mod old_secrets;
+pub(crate) mod permissions;
 mod probe;
 pub(crate) mod quorum;
 mod stray;
@@ -196,8 +198,8 @@ pub enum StartError {
         dir: PathBuf,
     },
     /// A newly configured object store failed the access check that the node runs at startup.
-    #[error("{0}")]
-    RemoteStore(String),
+    #[error("{message}")]
+    RemoteStore { message: String, is_read_only: bool },
     /// The metadata quorum failed to start.
     #[error(transparent)]
     Quorum(#[from] QuorumError),
@@ -214,6 +216,47 @@ pub enum StartError {
 }
 
 impl StartError {
+    /// The file or directory that the node could not use, with the operating system's reason.
+    fn file_failure(&self) -> Option<(&std::path::Path, Errno)> {
+        use ottla_raft::StartError as RaftError;
+        use ottla_storage::journal::JournalError;
+        use ottla_storage::log_dir::StartError as DirectoryError;
+        use ottla_storage::meta_properties::IdentityError;
+
+        let (Self::Directory(
+            DirectoryError::Io { path, source }
+            | DirectoryError::Identity(IdentityError::Io { path, source })
+            | DirectoryError::Journal(JournalError::Io { path, source }),
+        )
+        | Self::Security(
+            SetupError::Read {
+                path,
+                cause: source,
+            }
+            | SetupError::AuditLog { path, source },
+        )
+        | Self::Quorum(
+            QuorumError::Start(RaftError::Io { path, source, .. })
+            | QuorumError::Look { dir: path, source }
+            | QuorumError::Repair { dir: path, source }
+            | QuorumError::Imported { path, source },
+        )) = self
+        else {
+            return None;
+        };
+        Some((path, Errno::from_io_error(source)?))
+    }
+
+    fn is_read_only_file_system(&self) -> bool {
+        matches!(
+            self,
+            Self::RemoteStore {
+                is_read_only: true,
+                ..
+            }
+        ) || matches!(self.file_failure(), Some((_, Errno::ROFS)))
+    }
+
     /// Whether the node's state can no longer be trusted after this error (decision 0021). If so,
     /// the node skips the clean shutdown: it does not flush its logs, write the clean-shutdown
     /// marker or wait for its threads.
@@ -333,7 +376,7 @@ pub struct Node {
     systemd: SystemdNotifier,
 }
 
-fn remote_store_error(config: &NodeConfig, error: &dyn std::fmt::Display) -> StartError {
+fn remote_store_error(config: &NodeConfig, error: &ottla_tiering::StoreError) -> StartError {
     let advice = if config
         .remote
         .url
@@ -344,7 +387,10 @@ fn remote_store_error(config: &NodeConfig, error: &dyn std::fmt::Display) -> Sta
     } else {
         "the endpoint, the region and the keys, and that the bucket exists"
     };
-    StartError::RemoteStore(format!("{error}. Check remote.storage.url, {advice}"))
+    StartError::RemoteStore {
+        message: format!("{error}. Check remote.storage.url, {advice}"),
+        is_read_only: error.is_read_only_file_system(),
+    }
 }
 
 impl Node {

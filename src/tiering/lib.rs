@@ -57,6 +57,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 pub use self::connection::{CHECKED, check_new_url};
+pub use ottla_remote::Error as StoreError;
 
 const CALLS_MAX: usize = 256;
 const REPORT_EVERY: Duration = Duration::from_secs(1);

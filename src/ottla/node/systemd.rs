@@ -1,7 +1,6 @@
 //! Reports the node's status to systemd (`Type=notify`, `sd_notify(3)`). Without `NOTIFY_SOCKET` it
 //! does nothing.
 
-use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -71,10 +70,10 @@ pub(crate) fn exit_code_to_prevent_restart(error: &anyhow::Error) -> Option<Exit
 /// If the node runs as a systemd service and `error` reports a read-only file system, adds a hint
 /// on how to make the directory writable. The unit's `ProtectSystem` setting may be the cause.
 pub(crate) fn add_read_only_filesystem_hint(error: anyhow::Error) -> anyhow::Error {
-    let mut causes = error
-        .chain()
-        .filter_map(|it| it.downcast_ref::<io::Error>());
-    if !runs_as_service() || !causes.any(|it| it.kind() == io::ErrorKind::ReadOnlyFilesystem) {
+    let is_read_only = error
+        .downcast_ref()
+        .is_some_and(StartError::is_read_only_file_system);
+    if !is_read_only || !runs_as_service() {
         return error;
     }
     anyhow::anyhow!(

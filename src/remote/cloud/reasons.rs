@@ -161,6 +161,14 @@ pub(super) fn is_refusal(error: &object_store::Error) -> bool {
     is_denied && !has_any(&text, &OUTAGES)
 }
 
+impl crate::Error {
+    /// Whether the store is a directory on a read-only file system.
+    pub fn is_read_only_file_system(&self) -> bool {
+        let sign = io::Error::from(rustix::io::Errno::ROFS).to_string();
+        matches!(self, Self::Store(reason) if reason.contains(&sign))
+    }
+}
+
 /// Whether the error is a throttling response from S3, Azure or Google.
 pub(crate) fn is_throttling(error: &crate::Error) -> bool {
     const THROTTLING_SIGNS: [&str; 3] = ["SlowDown", "ServerBusy", "Too Many Requests"];

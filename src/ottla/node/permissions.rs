@@ -1,23 +1,24 @@
 //! Explains why a node may not use its data directory. In a container, neither the user nor the
 //! volume's owner is obvious.
 
-use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use rustix::process::{getegid, geteuid};
 
-/// Adds the node's user and the directory's owner to a denied access, if the node may not use one of
+use super::StartError;
+
+/// Adds the node's user and the directory's owner to an error that has denied the access to one of
 /// `dirs`.
-pub(super) fn explain(error: anyhow::Error, dirs: &[PathBuf]) -> anyhow::Error {
-    let mut causes = error
-        .chain()
-        .filter_map(|it| it.downcast_ref::<io::Error>());
-    if !causes.any(|it| it.kind() == io::ErrorKind::PermissionDenied) {
+pub(crate) fn explain(error: anyhow::Error, dirs: &[PathBuf]) -> anyhow::Error {
+    let failure = error.downcast_ref().and_then(StartError::file_failure);
+    let Some((path, Errno::ACCESS)) = failure else {
         return error;
-    }
-    match dirs.iter().find_map(|dir| describe_obstacle(dir)) {
+    };
+    let mut named = dirs.iter().filter(|dir| path.starts_with(dir));
+    match named.find_map(|dir| describe_obstacle(dir)) {
         Some(obstacle) => anyhow::anyhow!("{}. {obstacle}", ottla_client::message(&error)),
         None => error,
     }
