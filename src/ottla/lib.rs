@@ -20,11 +20,9 @@ mod offline;
 pub mod testing;
 
 #[doc(hidden)]
-pub use ottla_balance as balance;
-#[doc(hidden)]
 pub use ottla_broker as broker;
 #[doc(hidden)]
-pub use ottla_config::{self as config, pattern};
+pub use ottla_config as config;
 #[doc(hidden)]
 pub use ottla_controller as controller;
 #[doc(hidden)]

@@ -147,8 +147,8 @@ pub trait QuorumView: std::fmt::Debug + Send + Sync {
     /// A snapshot of the quorum's current state.
     fn metrics(&self) -> ottla_raft::Metrics;
 
-    /// The current leader, if known. This default builds the full metrics, so `RaftView` overrides
-    /// it with a cheaper lookup.
+    /// The current leader, if known. This default builds the full metrics, so a node overrides it
+    /// with a cheaper lookup.
     fn leader(&self) -> Option<BrokerId> {
         self.metrics().leader.and_then(to_broker_id)
     }

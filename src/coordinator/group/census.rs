@@ -49,8 +49,6 @@ pub struct Candidate {
     pub offset_count: usize,
 }
 
-impl Candidate {}
-
 /// A summary of one coordinator's groups, for the metrics.
 #[derive(Clone, Debug, Default)]
 pub struct Census {

@@ -150,8 +150,13 @@ fn preferred_leaders_are_elected_automatically_unless_disabled() {
         world.balance();
         let leader = if rebalances_leaders { 1 } else { 2 };
         assert_eq!(world.partition("t", 0).leader, Some(broker(leader)));
-        let again = world.decide(&Command::BalanceLeaders);
-        assert!(again.records.is_empty() && again.is_last);
+        for command in [
+            Command::MoveReplicas(Arc::default()),
+            Command::BalanceLeaders,
+        ] {
+            let again = world.decide(&command);
+            assert!(again.records.is_empty() && again.is_last);
+        }
     }
 }
 

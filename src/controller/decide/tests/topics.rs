@@ -348,7 +348,7 @@ fn a_validate_only_request_gets_the_normal_response_but_writes_no_records() {
 }
 
 #[test]
-fn deleting_a_topic_by_name_or_id_also_deletes_its_configs() {
+fn a_topic_is_deleted_by_name_or_id_and_its_purge_removes_its_configs() {
     let mut world = TestCluster::with_brokers(settings(), 1);
     world
         .create_topic(topic_with_configs("a", &[("retention.ms", Some("1"))]))

@@ -41,6 +41,8 @@ struct World {
     notes: Vec<String>,
     request_count: u64,
     log: Vec<Record>,
+    /// When the records up to each length of the log were written.
+    written_at: Vec<(usize, WallMillis)>,
 }
 
 impl World {
@@ -57,6 +59,7 @@ impl World {
             notes: Vec::new(),
             request_count: 0,
             log: Vec::new(),
+            written_at: Vec::new(),
         };
         world.start_shard();
         world
@@ -112,6 +115,7 @@ impl World {
         self.flush_shard();
         for (id, records) in std::mem::take(&mut self.wanted) {
             self.log.extend(records);
+            self.written_at.push((self.log.len(), self.wall()));
             let end = self.log_end_offset();
             self.handle_event(Event::Appended(id, end));
         }
@@ -147,10 +151,15 @@ impl World {
     }
 
     /// Simulates a failover by rebuilding the shard from the log.
+    fn wall(&self) -> WallMillis {
+        WallMillis::from_millis(1_000_000 + i64::try_from(self.now).unwrap())
+    }
+
     fn fail_over(&mut self) {
         self.shard = Shard::default();
-        for record in self.log.clone() {
-            let at = WallMillis::from_millis(1_000_000 + i64::try_from(self.now).unwrap());
+        for (position, record) in self.log.clone().into_iter().enumerate() {
+            let write = self.written_at.iter().find(|(end, _)| position < *end);
+            let at = write.map_or_else(|| self.wall(), |(_, at)| *at);
             self.shard.replay(record, at);
         }
         self.start_shard();

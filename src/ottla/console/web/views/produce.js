@@ -8,7 +8,7 @@ import { fill, h } from "../dom.js";
 import { choice, field, valuesOf } from "../form.js";
 import { fromHex, reason, toBase64, toHex, visible } from "../format.js";
 
-/** @import { CommandError, Flags } from "../api.js" */
+/** @import { Flags } from "../api.js" */
 /** @import { Values } from "../form.js" */
 /** @import { Message } from "../reports" */
 
