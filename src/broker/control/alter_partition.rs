@@ -163,7 +163,11 @@ async fn send_proposals(
             return false;
         }
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot decode the controller's response to an ISR change");
+            tracing::warn!(
+                target: LOG_TARGET,
+                %error,
+                "cannot decode the controller's response to an ISR change"
+            );
             return false;
         }
     };

@@ -161,7 +161,12 @@ impl Reports {
             }
             (ErrorCode::InvalidRequest, Some(report)) if report.directory == sent => {
                 // Drop the report, because the controller would refuse a retry too.
-                tracing::warn!(target: LOG_TARGET, ?key, directory = %sent, "the controller rejected the assignment of a replica to a data directory");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    ?key,
+                    directory = %sent,
+                    "the controller rejected the assignment of a replica to a data directory"
+                );
                 self.0.remove(&key);
             }
             // Keep the report in all other cases. If the controller was busy, the report will be
@@ -187,7 +192,11 @@ async fn send_reports(
     let (body, at) = match channel.ask(&request, REQUEST_TIMEOUT).await {
         Ok(answered) => (answered.body, answered.version),
         Err(error) => {
-            tracing::debug!(target: LOG_TARGET, %error, "directories of replicas were not answered");
+            tracing::debug!(
+                target: LOG_TARGET,
+                %error,
+                "directories of replicas were not answered"
+            );
             return false;
         }
     };
@@ -201,7 +210,11 @@ async fn send_reports(
             return false;
         }
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot decode the controller's response to an assignment of replicas to data directories");
+            tracing::warn!(
+                target: LOG_TARGET,
+                %error,
+                "cannot decode the controller's response to an assignment of replicas to data directories"
+            );
             return false;
         }
     };

@@ -394,12 +394,22 @@ impl Inner {
                 match carried {
                     Ok(bytes) => bytes,
                     Err(CarryError::NotSent(error)) => {
-                        tracing::debug!(target: LOG_TARGET, leader = %target.leader, error, "the controller is unreachable");
+                        tracing::debug!(
+                            target: LOG_TARGET,
+                            leader = %target.leader,
+                            error,
+                            "the controller is unreachable"
+                        );
                         self.leader_hint.store(NO_LEADER_HINT, Ordering::Relaxed);
                         return Ok(AttemptOutcome::Retry);
                     }
                     Err(CarryError::Unknown(error)) => {
-                        tracing::debug!(target: LOG_TARGET, leader = %target.leader, error, "no answer of the controller");
+                        tracing::debug!(
+                            target: LOG_TARGET,
+                            leader = %target.leader,
+                            error,
+                            "no answer of the controller"
+                        );
                         self.leader_hint.store(NO_LEADER_HINT, Ordering::Relaxed);
                         return Err(Unanswered::OutcomeUnknown);
                     }

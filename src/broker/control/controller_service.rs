@@ -191,9 +191,13 @@ impl ControllerService {
             envelope.image_version == image.version().0 && envelope.image_digest != image.digest();
         if is_diverged {
             let version = image.version();
-            tracing::error!(target: LOG_TARGET, sender = envelope.sender, %version, "a broker's metadata differ from \
-                the controller's, probably because a data directory was restored from a backup; \
-                that broker's log says what to do");
+            tracing::error!(
+                target: LOG_TARGET,
+                sender = envelope.sender,
+                %version,
+                "a broker's metadata differ from the controller's, probably because a data \
+                 directory was restored from a backup; that broker's log says what to do"
+            );
             return Some(Answer::Diverged);
         }
         None
@@ -214,7 +218,11 @@ impl ControllerService {
         let call = match BrokerCall::decode(body) {
             Ok(call) => call,
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %error, "cannot decode a broker's request to the controller");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %error,
+                    "cannot decode a broker's request to the controller"
+                );
                 return reply_to_unanswerable_call();
             }
         };
@@ -237,7 +245,8 @@ impl ControllerService {
                 }
             }
             Err(CallRefusal::Malformed(error)) => {
-                tracing::warn!(target: LOG_TARGET,
+                tracing::warn!(
+                    target: LOG_TARGET,
                     sender = call.envelope.sender,
                     key = call.api_key,
                     %error,
@@ -246,7 +255,8 @@ impl ControllerService {
                 reply_to_unanswerable_call()
             }
             Err(CallRefusal::UnknownApi { key, version }) => {
-                tracing::warn!(target: LOG_TARGET,
+                tracing::warn!(
+                    target: LOG_TARGET,
                     sender = call.envelope.sender,
                     key,
                     version,
@@ -340,7 +350,12 @@ impl ControllerService {
                 Ok((Some((broker, epoch)), response))
             }
             Ok(Err(error)) => {
-                tracing::info!(target: LOG_TARGET, %broker, %error, "the controller rejected a broker's registration");
+                tracing::info!(
+                    target: LOG_TARGET,
+                    %broker,
+                    %error,
+                    "the controller rejected a broker's registration"
+                );
                 refused(error.code())
             }
             Err(code) => refused(code),
@@ -423,7 +438,12 @@ impl ControllerService {
             states,
         };
         if let Err(error) = self.0.controller.report_directories(command).await {
-            tracing::warn!(target: LOG_TARGET, %broker, %error, "could not record the broker's full and cordoned directories");
+            tracing::warn!(
+                target: LOG_TARGET,
+                %broker,
+                %error,
+                "could not record the broker's full and cordoned directories"
+            );
         }
     }
 

@@ -219,7 +219,12 @@ async fn ask_for_log_reports(broker: &Broker, to: BrokerId, keys: &[PartitionKey
     let (reports, pause) = match answer.await {
         Ok(reports) => (reports, INCOMPLETE_ANSWER_RETRY_PAUSE),
         Err(error) => {
-            tracing::debug!(target: LOG_TARGET, broker = %to, %error, "a broker did not describe its logs");
+            tracing::debug!(
+                target: LOG_TARGET,
+                broker = %to,
+                %error,
+                "a broker did not describe its logs"
+            );
             (Vec::new(), RECHECK_INTERVAL)
         }
     };

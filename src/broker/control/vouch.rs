@@ -182,9 +182,10 @@ impl Watchdog {
         };
         let caught_up = tokio::time::timeout_at(wait.deadline, &mut wait.caught_up);
         if caught_up.await.is_err() {
-            tracing::warn!(target: LOG_TARGET,
-                "this broker gives partitions up without knowing that their in-sync followers have all \
-                 records that were acknowledged with acks=1, so those records may be lost"
+            tracing::warn!(
+                target: LOG_TARGET,
+                "this broker gives partitions up without knowing that their in-sync followers have \
+                 all records that were acknowledged with acks=1, so those records may be lost"
             );
         }
         self.wait = None;
@@ -208,19 +209,22 @@ impl Watchdog {
         if is_responding != self.is_responding {
             self.is_responding = is_responding;
             if let Some(age) = core {
-                tracing::warn!(target: LOG_TARGET,
+                tracing::warn!(
+                    target: LOG_TARGET,
                     ?age,
-                    "a request thread (data core) is not responding, so this broker asks to be fenced until it responds; \
-                     check the node's CPU, memory and disks"
+                    "a request thread (data core) is not responding, so this broker asks to be \
+                     fenced until it responds; check the node's CPU, memory and disks"
                 );
             } else if is_responding {
-                tracing::info!(target: LOG_TARGET,
+                tracing::info!(
+                    target: LOG_TARGET,
                     "this broker's threads and disks respond again, so it asks to be unfenced"
                 );
             } else {
-                tracing::warn!(target: LOG_TARGET,
-                    "no data directory is responding, so this broker asks to be fenced until one responds; check the \
-                     disks and the kernel's log"
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    "no data directory is responding, so this broker asks to be fenced until one \
+                     responds; check the disks and the kernel's log"
                 );
             }
         }
@@ -274,14 +278,19 @@ impl Watchdog {
 fn report_directory_hang_or_recovery(dir: &LogDir, age: Option<&Duration>) {
     let path = dir.path().display();
     if let Some(age) = age {
-        tracing::warn!(target: LOG_TARGET,
+        tracing::warn!(
+            target: LOG_TARGET,
             %path,
             ?age,
-            "disk I/O hangs: a file system call does not come back, so the replicas in this data directory are offline \
-             until it returns; check the disk and the kernel's log"
+            "disk I/O hangs: a file system call does not come back, so the replicas in this data \
+             directory are offline until it returns; check the disk and the kernel's log"
         );
     } else {
-        tracing::info!(target: LOG_TARGET, %path, "the data directory answers again, so its replicas come back online");
+        tracing::info!(
+            target: LOG_TARGET,
+            %path,
+            "the data directory answers again, so its replicas come back online"
+        );
     }
 }
 

@@ -310,7 +310,8 @@ impl Context {
                     self.broker.metrics.count_errors(self.api, code, count);
                 }
                 if code == ErrorCode::UnknownServerError {
-                    tracing::error!(target: LOG_TARGET,
+                    tracing::error!(
+                        target: LOG_TARGET,
                         peer = %self.connection.peer,
                         client_id = self.client_id.as_deref(),
                         api = %self.api,

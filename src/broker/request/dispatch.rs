@@ -166,7 +166,11 @@ impl Dispatcher {
                 Some(response.segments.into_bytes()?.slice(SIZE_PREFIX_BYTES..))
             }
             Reply::Close(reason) => {
-                tracing::warn!(target: LOG_TARGET, %reason, "cannot answer an internal or forwarded request");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %reason,
+                    "cannot answer an internal or forwarded request"
+                );
                 None
             }
             Reply::Silent | Reply::Waiting(_) | Reply::Held(_) => None,

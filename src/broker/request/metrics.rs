@@ -185,8 +185,18 @@ impl Metrics {
             let [total_ms, queue_ms, local_ms, remote_ms, send_ms] =
                 [total, queue, local, remote, send]
                     .map(|time| (time.as_secs_f64() * 1e5).round() / 100.0);
-            tracing::info!(target: LOG_TARGET,
-                api = kind.name(), %peer, client_id, total_ms, queue_ms, local_ms, remote_ms, send_ms, request_bytes, response_bytes,
+            tracing::info!(
+                target: LOG_TARGET,
+                api = kind.name(),
+                %peer,
+                client_id,
+                total_ms,
+                queue_ms,
+                local_ms,
+                remote_ms,
+                send_ms,
+                request_bytes,
+                response_bytes,
                 "slow request"
             );
         }

@@ -155,7 +155,8 @@ async fn ask_peer_for_cleaned_offsets(
             cleaned.extend(cleaned_offsets_in_response(&response));
         };
         if let Err(reason) = broker.ask_peer(peer, request, is_live, read).await {
-            tracing::debug!(target: LOG_TARGET,
+            tracing::debug!(
+                target: LOG_TARGET,
                 broker = peer.get(),
                 reason,
                 "a broker did not say how far it has compacted its logs"

@@ -33,7 +33,8 @@ pub(crate) fn apply_cordoned_dirs_setting(broker: &Broker, image: &MetadataImage
         return;
     }
     if !cordoned.is_empty() && image.needs_upgrade_for(Feature::DirectoryStates) {
-        tracing::warn!(target: LOG_TARGET,
+        tracing::warn!(
+            target: LOG_TARGET,
             "cordoned.log.dirs only affects the choice among this broker's directories, and the \
              controller keeps assigning replicas to this broker, because {}",
             Feature::DirectoryStates.refusal()

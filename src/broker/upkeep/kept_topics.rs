@@ -215,16 +215,24 @@ async fn purge_topic_to_free_disk_space(broker: &Broker, dir: &LogDir, deletion:
     let dir = dir.path().display();
     match asked.await {
         Ok(code) if !code.is_error() => {
-            tracing::warn!(target: LOG_TARGET,
+            tracing::warn!(
+                target: LOG_TARGET,
                 %topic,
                 %dir,
-                "a deleted topic was purged early, because less than delete.topic.retention.free.percent of the disk is free"
+                "a deleted topic was purged early, because less than \
+                 delete.topic.retention.free.percent of the disk is free"
             );
             await_purge_in_metadata(broker, deletion).await;
         }
         answer => {
             let error = answer.map_or_else(|reason| reason, |code| code.to_string());
-            tracing::info!(target: LOG_TARGET, %topic, %dir, error, "could not purge a deleted topic to free the disk");
+            tracing::info!(
+                target: LOG_TARGET,
+                %topic,
+                %dir,
+                error,
+                "could not purge a deleted topic to free the disk"
+            );
         }
     }
 }

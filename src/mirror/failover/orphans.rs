@@ -39,7 +39,11 @@ pub(crate) async fn run(local: Local, mirror: Arc<str>) {
         if let Err(error) = promote(&local, &mirror).await
             && !std::mem::replace(&mut has_warned, true)
         {
-            tracing::warn!(target: LOG_TARGET, %mirror, "a restored copy is not writable yet: {error:#}");
+            tracing::warn!(
+                target: LOG_TARGET,
+                %mirror,
+                "a restored copy is not writable yet: {error:#}"
+            );
         }
         sleep(RETRY_AFTER).await;
     }

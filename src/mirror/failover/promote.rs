@@ -264,8 +264,15 @@ async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -
         let split = aborts::split_transactions(&local.image(), &gathered, &endings, complete_at);
         if !dry_run {
             status.notes.extend(groups::renew(local, &bounds).await);
-            tracing::warn!(target: LOG_TARGET, mirror = name, ?missing, split_transactions = ?split, differences = ?status.differences,
-                notes = ?status.notes, "the mirror is promoted by force");
+            tracing::warn!(
+                target: LOG_TARGET,
+                mirror = name,
+                ?missing,
+                split_transactions = ?split,
+                differences = ?status.differences,
+                notes = ?status.notes,
+                "the mirror is promoted by force"
+            );
             attempt.store(&endings).await?;
         }
         anyhow::Ok((endings, split))

@@ -119,7 +119,12 @@ impl Lane {
     }
 
     pub(crate) fn stop(&self, reason: String) {
-        tracing::error!(target: LOG_TARGET, topic = %self.replica.topic(), partition = self.index(), "the mirror has stopped: {reason}");
+        tracing::error!(
+            target: LOG_TARGET,
+            topic = %self.replica.topic(),
+            partition = self.index(),
+            "the mirror has stopped: {reason}"
+        );
         self.state().stop = Some(reason);
         self.set_route(None);
     }
@@ -228,8 +233,14 @@ impl Lane {
             }
             (Ok(()), Step::StartAt(start)) if start > log.end && log.end > Offset::ZERO => {
                 self.state().missed = Some((log.end, start.saturating_sub(1)));
-                tracing::warn!(target: LOG_TARGET, %topic, partition, from = %log.end, before = %start, "the source \
-                    has deleted records before the mirror could copy them");
+                tracing::warn!(
+                    target: LOG_TARGET,
+                    %topic,
+                    partition,
+                    from = %log.end,
+                    before = %start,
+                    "the source has deleted records before the mirror could copy them"
+                );
             }
             (Err(NotTaken::Disk(cause)), _) => {
                 self.state().disk_fault = Some(cause.clone());

@@ -244,9 +244,10 @@ impl Driver {
             .check_health(now, &self.broker, controller_answers);
         self.log_stale_metadata();
         DriverInput::Event(if self.broker.contact.detect_process_pause(now) {
-            tracing::info!(target: LOG_TARGET,
-                "this process was stopped for a while (suspended or starved of CPU), so it asks the controller which \
-                 partitions it still leads"
+            tracing::info!(
+                target: LOG_TARGET,
+                "this process was stopped for a while (suspended or starved of CPU), so it asks \
+                 the controller which partitions it still leads"
             );
             Event::Urgent
         } else {
@@ -273,8 +274,12 @@ impl Driver {
         let is_stale = self.broker.contact.is_stale();
         if is_stale && !self.was_stale {
             let own = self.broker.metadata.load().version();
-            tracing::warn!(target: LOG_TARGET, %own, "this broker receives no metadata, so it refuses writes and asks \
-                to be fenced; check that the other nodes can reach its quorum port");
+            tracing::warn!(
+                target: LOG_TARGET,
+                %own,
+                "this broker receives no metadata, so it refuses writes and asks to be fenced; \
+                 check that the other nodes can reach its quorum port"
+            );
         } else if self.was_stale && !is_stale {
             tracing::info!(target: LOG_TARGET, "this broker receives metadata again");
         }
@@ -362,7 +367,8 @@ impl Driver {
         let led = all.filter(|(_, it)| it.leader == Some(self.broker.id));
         let partitions = led.filter(|(_, it)| it.is_handing_over).count();
         if partitions > 0 {
-            tracing::warn!(target: LOG_TARGET,
+            tracing::warn!(
+                target: LOG_TARGET,
                 partitions,
                 "this broker stops without having handed all partitions over, so records that it \
                  acknowledged with acks=1 and that its followers lack will be lost"
@@ -433,7 +439,11 @@ async fn register(channel: ControllerChannel, registration: Registration) -> Dri
                 }
                 _ => code.message(),
             };
-            tracing::warn!(target: LOG_TARGET, reason, "this broker is not registered yet, and will retry");
+            tracing::warn!(
+                target: LOG_TARGET,
+                reason,
+                "this broker is not registered yet, and will retry"
+            );
             DriverInput::Event(Event::Failed)
         }
     }
@@ -514,7 +524,12 @@ fn handle_unanswered_call(error: Unanswered, what: &str) -> DriverInput {
     if error == Unanswered::Diverged {
         return fatal_error_event(error.to_string());
     }
-    tracing::info!(target: LOG_TARGET, what, %error, "the controller did not answer, so this broker will retry; if this continues, see `ottla quorum status`");
+    tracing::info!(
+        target: LOG_TARGET,
+        what,
+        %error,
+        "the controller did not answer, so this broker will retry; if this continues, see `ottla quorum status`"
+    );
     DriverInput::Event(Event::Failed)
 }
 

@@ -94,7 +94,11 @@ async fn send_changes_to_controller(
             for (keys, result) in unused.iter().zip(&outcome) {
                 if result.is_ok() && !keys.is_empty() {
                     let keys = keys.join(", ");
-                    tracing::warn!(target: LOG_TARGET, %keys, "unused broker settings were set at run time: they are stored and have no effect");
+                    tracing::warn!(
+                        target: LOG_TARGET,
+                        %keys,
+                        "unused broker settings were set at run time: they are stored and have no effect"
+                    );
                 }
             }
             let results = outcome.into_iter().map(|result| match result {

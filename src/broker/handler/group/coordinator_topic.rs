@@ -52,7 +52,12 @@ async fn create_if_missing(
         ..topic_with_defaults(name)
     };
     for (topic, code) in request_auto_creation(cx, vec![topic]).await {
-        tracing::warn!(target: LOG_TARGET, topic, %code, "cannot create the internal topic, so clients find no coordinator; see `ottla cluster health`");
+        tracing::warn!(
+            target: LOG_TARGET,
+            topic,
+            %code,
+            "cannot create the internal topic, so clients find no coordinator; see `ottla cluster health`"
+        );
         let message = format!(
             "clients find no coordinator, because the internal topic {name} cannot be created ({code})"
         );

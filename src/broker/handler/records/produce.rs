@@ -153,7 +153,8 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
 
 /// Refuses versions 0 to 2, which are advertised only for compatibility with old clients.
 pub(crate) fn refuse_unsupported_version(cx: &Context, body: &Body) -> Reply {
-    tracing::warn!(target: LOG_TARGET,
+    tracing::warn!(
+        target: LOG_TARGET,
         peer = %cx.connection.peer,
         client_id = cx.client_id.as_deref(),
         "rejected a Produce request of version {}; upgrade the client to one for Kafka 2.1 or later",
@@ -665,7 +666,8 @@ fn batch_error_response(index: i32, error: &RequestError) -> PartitionProduceRes
     };
     let error_code = error.code();
     if error_code == ErrorCode::UnknownServerError {
-        tracing::error!(target: LOG_TARGET,
+        tracing::error!(
+            target: LOG_TARGET,
             error = error as &dyn std::error::Error,
             "produce failed unexpectedly"
         );

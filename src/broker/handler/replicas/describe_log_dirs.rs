@@ -176,7 +176,12 @@ fn describe_directory(
         Some(Ok(space)) if dir.is_disk_full() => (size_to_wire(space.total), 0),
         Some(Ok(space)) => (size_to_wire(space.total), size_to_wire(space.available)),
         Some(Err(error)) => {
-            tracing::warn!(target: LOG_TARGET, path = %dir.path().display(), %error, "could not determine the free space of a data directory");
+            tracing::warn!(
+                target: LOG_TARGET,
+                path = %dir.path().display(),
+                %error,
+                "could not determine the free space of a data directory"
+            );
             (-1, -1)
         }
     };

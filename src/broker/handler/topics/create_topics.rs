@@ -172,7 +172,12 @@ pub(crate) async fn request_auto_creation(
                     | ErrorCode::ThrottlingQuotaExceeded => {
                         let name = topic.name;
                         let reason = topic.error_message;
-                        tracing::info!(target: LOG_TARGET, %name, reason = reason.as_deref(), "a topic was not created");
+                        tracing::info!(
+                            target: LOG_TARGET,
+                            %name,
+                            reason = reason.as_deref(),
+                            "a topic was not created"
+                        );
                     }
                     ErrorCode::PolicyViolation if is_paused => {}
                     code => {
@@ -182,7 +187,11 @@ pub(crate) async fn request_auto_creation(
             }
         }
         Err(error) => {
-            tracing::warn!(target: LOG_TARGET, %error, "cannot decode the controller's response to an automatic topic creation");
+            tracing::warn!(
+                target: LOG_TARGET,
+                %error,
+                "cannot decode the controller's response to an automatic topic creation"
+            );
         }
     }
     refusals

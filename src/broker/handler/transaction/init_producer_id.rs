@@ -50,7 +50,8 @@ async fn init_producer(
         // A producer without a transactional id always gets a new producer id, even if it has sent
         // its current id.
         let id = cx.broker.next_producer_id().await.map_err(|error| {
-            tracing::warn!(target: LOG_TARGET,
+            tracing::warn!(
+                target: LOG_TARGET,
                 error = error.message,
                 "could not get producer ids from the controller, so the producer has to retry; see \
                  `ottla quorum status`"

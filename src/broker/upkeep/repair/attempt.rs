@@ -115,7 +115,8 @@ impl Attempt<'_> {
             return Err("its batches could not be written to the log".to_owned());
         }
         self.has_repaired = true;
-        tracing::info!(target: LOG_TARGET,
+        tracing::info!(
+            target: LOG_TARGET,
             topic = &**self.replica.topic(),
             partition = key.partition.get(),
             %offsets,
@@ -148,7 +149,8 @@ impl Attempt<'_> {
         {
             self.has_repaired = true;
             let offsets = ranges::format_inclusive(&(need.offsets.start..end));
-            tracing::info!(target: LOG_TARGET,
+            tracing::info!(
+                target: LOG_TARGET,
                 topic = &**self.replica.topic(),
                 partition = key.partition.get(),
                 %offsets,
@@ -176,7 +178,8 @@ impl Attempt<'_> {
         {
             self.has_repaired = true;
             let offsets = ranges::format_inclusive(&(start..end));
-            tracing::info!(target: LOG_TARGET,
+            tracing::info!(
+                target: LOG_TARGET,
                 topic = &**self.replica.topic(),
                 partition = key.partition.get(),
                 %offsets,
@@ -207,7 +210,8 @@ impl Attempt<'_> {
             }
             self.has_repaired = true;
             let offsets = ranges::format_inclusive(&(need.offsets.start..end));
-            tracing::info!(target: LOG_TARGET,
+            tracing::info!(
+                target: LOG_TARGET,
                 topic = &**self.replica.topic(),
                 partition = key.partition.get(),
                 %offsets,
@@ -224,7 +228,8 @@ impl Attempt<'_> {
         let log_start = need.offsets.end;
         if self.replica.patch(need, Lent::Deleted { log_start }).await == Ok(true) {
             self.has_repaired = true;
-            tracing::info!(target: LOG_TARGET,
+            tracing::info!(
+                target: LOG_TARGET,
                 topic = &**self.replica.topic(),
                 partition = self.replica.key().partition.get(),
                 %offsets,
@@ -246,19 +251,21 @@ impl Attempt<'_> {
             .lost_ranges
             .record_lost(key, &self.lost, &condition.holes)
         {
-            tracing::error!(target: LOG_TARGET,
+            tracing::error!(
+                target: LOG_TARGET,
                 topic,
                 partition,
                 offsets = %ranges::format_inclusive(&lost),
-                "records are lost: no replica has an intact copy, and consumers stop at them; to let consumers continue, run \
-                 `ottla log repair {topic} -p {partition} --skip-lost`"
+                "records are lost: no replica has an intact copy, and consumers stop at them; to \
+                 let consumers continue, run `ottla log repair {topic} -p {partition} --skip-lost`"
             );
         }
     }
 
     fn warn_of_stuck_repair(&self) {
         if let Some(reason) = &self.source_obstacle {
-            tracing::warn!(target: LOG_TARGET,
+            tracing::warn!(
+                target: LOG_TARGET,
                 topic = &**self.replica.topic(),
                 partition = self.replica.key().partition.get(),
                 reason,
@@ -266,7 +273,8 @@ impl Attempt<'_> {
             );
         }
         for (donor, reason) in &self.obstacles {
-            tracing::warn!(target: LOG_TARGET,
+            tracing::warn!(
+                target: LOG_TARGET,
                 topic = &**self.replica.topic(),
                 partition = self.replica.key().partition.get(),
                 broker = donor.get(),

@@ -101,7 +101,8 @@ pub(crate) async fn skip_lost_ranges(
         return Err(SkipError::Busy);
     }
     for offsets in &skipped {
-        tracing::warn!(target: LOG_TARGET,
+        tracing::warn!(
+            target: LOG_TARGET,
             topic = &**replica.topic(),
             partition = replica.key().partition.get(),
             offsets = %ranges::format_inclusive(offsets),

@@ -234,7 +234,12 @@ impl<'a> Driver<'a> {
             .filter(|dir| replicas.answers(dir))
         {
             if let Err(error) = self.progress.write(self.fs, dir.path()) {
-                tracing::debug!(target: LOG_TARGET, path = %dir.path().display(), %error, "could not save the scrubber's progress");
+                tracing::debug!(
+                    target: LOG_TARGET,
+                    path = %dir.path().display(),
+                    %error,
+                    "could not save the scrubber's progress"
+                );
             }
         }
     }
@@ -245,7 +250,8 @@ fn log_pass_start(kind: &str, running: &RunningPass) {
 }
 
 fn finish_pass(kind: &str, pass: Pass) -> Pass {
-    tracing::info!(target: LOG_TARGET,
+    tracing::info!(
+        target: LOG_TARGET,
         kind,
         logs = pass.logs_done,
         bytes = pass.bytes_done,

@@ -147,7 +147,8 @@ impl RunningPass {
                 return StepOutcome::Waits;
             }
             Err(NotVerifiedReason::NotNow | NotVerifiedReason::Offline) => {
-                tracing::warn!(target: LOG_TARGET,
+                tracing::warn!(
+                    target: LOG_TARGET,
                     topic = replica.as_ref().map(|it| &**it.topic()),
                     partition = reading.key.partition.get(),
                     "the scrubber skipped a log that is offline or cannot be opened"

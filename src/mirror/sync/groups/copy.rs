@@ -184,7 +184,8 @@ async fn apply(
         if deleted.is_err() {
             return Ok(deleted);
         }
-        tracing::info!(target: LOG_TARGET,
+        tracing::info!(
+            target: LOG_TARGET,
             group = name,
             "the mirror has deleted a group, because the source's is a {}",
             there.kind
@@ -228,7 +229,8 @@ async fn delete_if_gone(
     sync.confirm_origin().await?;
     let deleted = requests::delete_group(client, name).await?;
     if deleted.is_ok() {
-        tracing::info!(target: LOG_TARGET,
+        tracing::info!(
+            target: LOG_TARGET,
             mirror = sync.name,
             group = name,
             "the mirror has deleted a group that the source lacks"

@@ -143,8 +143,14 @@ pub(super) async fn refuse_invalid_batches(
             topic.name
         );
         // Log the reason, because librdkafka shows its user only the error code.
-        tracing::warn!(target: LOG_TARGET, peer = %cx.connection.peer, client_id = cx.client_id.as_deref(), topic = &*topic.name, reason, "rejected \
-            a batch for a topic that requires valid schema ids");
+        tracing::warn!(
+            target: LOG_TARGET,
+            peer = %cx.connection.peer,
+            client_id = cx.client_id.as_deref(),
+            topic = &*topic.name,
+            reason,
+            "rejected a batch for a topic that requires valid schema ids"
+        );
         if code.is_retriable() {
             if earlier.is_none() {
                 outage = Some(reason);
