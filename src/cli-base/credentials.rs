@@ -222,6 +222,7 @@ impl Credentials {
     }
 
     /// Uses the profile's login and its TLS settings, unless these credentials have their own.
+    #[must_use]
     pub fn with_login_of(self, profile: &Profile) -> Self {
         if self.command_config.is_some() || self.secret_file.is_some() || self.names_login(None) {
             return self;
@@ -242,12 +243,14 @@ impl Credentials {
     }
 
     /// Enables TLS, whether or not the flags ask for it.
+    #[must_use]
     pub fn with_tls(self) -> Self {
         Self { tls: true, ..self }
     }
 
     /// Adapts the credentials to loopback addresses, which certificates rarely name. With a trust
     /// store, any certificate that it vouches for is accepted.
+    #[must_use]
     pub fn for_loopback(self) -> Self {
         Self {
             is_loopback: true,

@@ -31,6 +31,7 @@ pub enum OutputFormat {
 
 impl OutputFormat {
     /// The format that `--output` and `--json` choose together.
+    #[must_use]
     pub const fn or_json(self, is_json: bool) -> Self {
         if is_json { Self::Json } else { self }
     }
@@ -137,6 +138,9 @@ impl Table {
     }
 
     /// Adds a row; an empty cell becomes `-`, so that every row has the same number of words.
+    ///
+    /// # Panics
+    /// The table has another number of columns.
     pub fn row<const N: usize>(&mut self, cells: [&dyn fmt::Display; N]) {
         assert_eq!(N, self.headers.len(), "one cell per column");
         self.rows.push(
@@ -148,6 +152,7 @@ impl Table {
     }
 
     /// Leaves the columns with these headers out.
+    #[must_use]
     pub fn without(mut self, headers: &[&str]) -> Self {
         for header in headers {
             let Some(at) = self.headers.iter().position(|one| one == header) else {

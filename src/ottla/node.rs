@@ -220,8 +220,7 @@ impl StartError {
     fn file_failure(&self) -> Option<(&std::path::Path, Errno)> {
         use ottla_raft::StartError as RaftError;
         use ottla_storage::journal::JournalError;
-        use ottla_storage::log_dir::StartError as DirectoryError;
-        use ottla_storage::meta_properties::IdentityError;
+        use ottla_storage::log_dir::{IdentityError, StartError as DirectoryError};
 
         let (Self::Directory(
             DirectoryError::Io { path, source }

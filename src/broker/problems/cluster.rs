@@ -41,7 +41,7 @@ pub(super) fn metadata_problems(image: &MetadataImage) -> Vec<Problem> {
         let reason = match image.ailment(it.id)? {
             Ailment::Unreachable => "other brokers could not reach it",
             Ailment::Isolated => "it could not reach other brokers",
-            _ => "it has been far slower than the others",
+            Ailment::Slow => "it has been far slower than the others",
         };
         let message = format!("broker {} is sidelined, because {reason}", it.id);
         let problem = Problem::new(Code::BrokerSidelined, message).affecting("broker", [it.id]);

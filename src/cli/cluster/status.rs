@@ -33,7 +33,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     embedded::note(|facts| {
         facts
             .expired_certificates
-            .extend(expired.map(|it| it.message.clone()))
+            .extend(expired.map(|it| it.message.clone()));
     });
     print(&view, format)
 }

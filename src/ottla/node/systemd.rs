@@ -1,6 +1,7 @@
 //! Reports the node's status to systemd (`Type=notify`, `sd_notify(3)`). Without `NOTIFY_SOCKET` it
 //! does nothing.
 
+use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::process::ExitCode;
 use std::sync::Arc;

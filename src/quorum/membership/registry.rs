@@ -51,10 +51,11 @@ impl NodeRegistry {
                 .map(|(id, _)| node_id(id))
                 .collect_tree()
         };
-        let mut spreading = Spreading::default();
-        spreading.moves_votes = image.supports(Feature::SpreadVotes);
-        spreading.controllers_only = those(|it| !it.is_broker);
-        spreading.pinned = those(|it| it.seat == Seat::Pinned);
+        let spreading = Spreading {
+            moves_votes: image.supports(Feature::SpreadVotes),
+            controllers_only: those(|it| !it.is_broker),
+            pinned: those(|it| it.seat == Seat::Pinned),
+        };
         let seating = Seating {
             brokers_only: those(|it| !it.is_controller),
             joined: those(|it| it.has_joined),

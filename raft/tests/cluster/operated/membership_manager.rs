@@ -85,8 +85,10 @@ impl ClusterWithOperator {
             {
                 seating.dead.remove(&arriving.node);
             }
-            let mut spreading = Spreading::default();
-            spreading.moves_votes = true;
+            let spreading = Spreading {
+                moves_votes: true,
+                ..Spreading::default()
+            };
             match seating.next_step(&metrics, &seen, &spreading) {
                 Some(Step::Change(change)) => {
                     let event =

@@ -50,8 +50,10 @@ impl<'a> Situation<'a> {
             return Moves::new();
         }
         let mut due = Vec::new();
-        let mut repairs = Repairs::default();
-        repairs.count_max = CONCURRENT_MOVES_MAX;
+        let mut repairs = Repairs {
+            count_max: CONCURRENT_MOVES_MAX,
+            ..Repairs::default()
+        };
         for (position, row) in self.rows.iter().enumerate() {
             let partition = row.partition;
             if !self.image.is_being_healed(partition) || partition.leader.is_none() {
@@ -85,8 +87,10 @@ impl<'a> Situation<'a> {
         let mut absent = self.absent_replicas();
         let free = absent.iter().filter(|it| it.outlook.is_ok());
         let free: Vec<_> = free.map(|it| (it.position, it.broker)).collect();
-        let mut repairs = Repairs::default();
-        repairs.count_max = usize::MAX;
+        let repairs = Repairs {
+            count_max: usize::MAX,
+            ..Repairs::default()
+        };
         let draft = self.replace(&free, repairs);
         let moves = draft.moves.iter().map(|it| (it.partition, &it.replicas));
         let moves: BTreeMap<_, _> = moves.collect();

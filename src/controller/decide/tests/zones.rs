@@ -103,8 +103,10 @@ impl Zoned {
     }
 
     fn settle_votes(&mut self) {
-        let mut spreading = Spreading::default();
-        spreading.moves_votes = true;
+        let spreading = Spreading {
+            moves_votes: true,
+            ..Spreading::default()
+        };
         let can_lead = |id: &BrokerId| self.voters.contains(id) && self.world.image.may_vote(*id);
         let mut leader = node(self.running().into_iter().find(can_lead).unwrap());
         for _ in 0..20 {
