@@ -36,6 +36,7 @@ pub(super) const CRATES: &[&str] = &[
     "remote",
     "replica",
     "runtime",
+    "schedule",
     "schema",
     "security",
     "telemetry",
