@@ -35,7 +35,7 @@ release-check *arguments:
 nightly *which="all": deny
     tests/prove --full {{which}}
 
-# Simulate SEEDS histories of an area: replication, disks, groups, queues, transactions, tiering or quorum.
+# Simulate SEEDS histories of an area: replication, disks, groups, queues, schedules, transactions, tiering or quorum.
 simulate area="replication" seeds="1000":
     SEEDS={{seeds}} tests/prove {{ if area == "quorum" { "cluster/simulated-quorum" } else { area + "/simulated" } }}
 

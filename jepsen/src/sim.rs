@@ -13,8 +13,8 @@
 //! - `disks` adds damage to the files, and plays the scrubber and the repair task.
 //! - `healing` adds racks, and nodes that die for good.
 //! - `exhaustive` draws no histories, but tries all short ones of a single partition.
-//! - Full disks are not simulated. `groups`, `queues`, `transactions` and the object store
-//!   (`tiering`) have their own simulators.
+//! - Full disks are not simulated. `groups`, `queues`, `schedules`, `transactions` and the object
+//!   store (`tiering`) have their own simulators.
 //! - A failing plan is shrunk to the shortest list of events that was found to fail.
 
 mod act;
@@ -53,6 +53,7 @@ mod recovery;
 mod repair;
 mod rules;
 mod run;
+pub mod schedules;
 mod shrink;
 mod simulated;
 mod table;

@@ -84,6 +84,8 @@ enum Command {
     Groups(SimArguments),
     /// Run histories of a simulated share group and judge each. Exit code 0: all valid, 1: not.
     Queues(SimArguments),
+    /// Run histories of a simulated schedule topic and judge each. Exit code 0: all valid, 1: not.
+    Schedules(SimArguments),
     /// Run histories of simulated transactions and judge each. Exit code 0: all valid, 1: not.
     Transactions(SimArguments),
     /// Check every short history of one partition. Exit code 0: all valid, 1: not.
@@ -494,6 +496,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Healing(arguments) => simulate(&arguments, sim::healing::run),
         Command::Groups(arguments) => simulate(&arguments, sim::groups::run),
         Command::Queues(arguments) => simulate(&arguments, sim::queues::run),
+        Command::Schedules(arguments) => simulate(&arguments, sim::schedules::run),
         Command::Transactions(arguments) => simulate(&arguments, sim::transactions::run),
         Command::Exhaustive { cost, replicas } => search_all_histories(cost, replicas),
         Command::GroupsLoad(arguments) => {
