@@ -241,7 +241,7 @@ pub fn describe_next(change: &Change, metrics: &Metrics) -> String {
 }
 
 /// Formats a log message that describes `change`. `voters` are the voters before the change.
-pub fn describe(change: &Change, voters: &BTreeMap<NodeId, Member>) -> String {
+pub(crate) fn describe(change: &Change, voters: &BTreeMap<NodeId, Member>) -> String {
     match change {
         Change::AddLearner(seen) => format!("node {} joins the quorum as an observer", seen.node),
         Change::RemoveLearner(node) => {

@@ -78,7 +78,8 @@ impl MetadataDelta {
     }
 
     /// Whether the delta contains no changes.
-    pub fn is_empty(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 

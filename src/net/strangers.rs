@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use tokio::sync::oneshot;
 
 #[derive(Debug)]
-pub struct Strangers {
+pub(crate) struct Strangers {
     count_max: usize,
     table: RefCell<EvictableConnections>,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Place<'a> {
 }
 
 impl Strangers {
-    pub fn new(count_max: usize) -> Self {
+    pub(crate) fn new(count_max: usize) -> Self {
         let table = RefCell::default();
         Self { count_max, table }
     }

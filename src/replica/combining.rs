@@ -160,7 +160,7 @@ impl<E, W: Writer<E>> Combining<E, W> {
     /// when there may be room.
     ///
     /// After `Ready`, `event` is `None`. Call `run` afterwards.
-    pub(crate) fn poll_submit(
+    pub fn poll_submit(
         &self,
         size: usize,
         event: &mut Option<E>,

@@ -93,7 +93,7 @@ pub struct Access {
 }
 
 impl Access {
-    pub fn new(config: &SecurityConfig, metadata: Publisher) -> Self {
+    pub(crate) fn new(config: &SecurityConfig, metadata: Publisher) -> Self {
         Self {
             config: config.authorizer.clone(),
             knows_nodes: config.secret_file.is_some() && !config.allows_unauthenticated_nodes,

@@ -99,7 +99,7 @@ impl Groups {
     pub const NONE: Self = Self(None);
 
     /// Those of a user who may have any group.
-    pub fn unknown() -> Self {
+    pub(crate) fn unknown() -> Self {
         vec![DOUBT.to_owned()].into()
     }
 

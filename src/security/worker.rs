@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 /// The thread ends when this is dropped.
 #[derive(Debug)]
-pub struct Worker {
+pub(crate) struct Worker {
     runtime: Handle,
     _stop: oneshot::Sender<()>,
 }
@@ -44,7 +44,7 @@ impl Worker {
     ///
     /// Dropping the returned future drops `work` at once, or after its current step. It never waits
     /// for the thread.
-    pub async fn run<T: Send + 'static>(
+    pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {

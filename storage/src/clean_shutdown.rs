@@ -15,11 +15,6 @@ use crate::fs::{Fs, read_all};
 /// The name of the clean shutdown marker file in a data directory.
 pub const FILE: &str = ".kafka_cleanshutdown";
 
-/// Encodes the contents of a clean shutdown marker file in Kafka's JSON format.
-pub fn encode(broker_epoch: i64) -> String {
-    json!({ "version": 0, "brokerEpoch": broker_epoch }).to_string()
-}
-
 /// The contents of a clean shutdown marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CleanShutdownMarker {
@@ -70,9 +65,8 @@ mod tests {
 
     /// The sample text in this test was written by Kafka 4.4.0's `CleanShutdownFileHandler`.
     #[test]
-    fn the_encoding_matches_kafka() {
+    fn the_marker_of_kafka_is_read() {
         let kafka = r#"{"version":0,"brokerEpoch":42}"#;
-        assert_eq!(encode(42), kafka);
         assert_eq!(decode(kafka.as_bytes()), Some(42));
     }
 

@@ -39,7 +39,7 @@ pub struct EpochCache {
 
 impl EpochCache {
     /// Creates an empty cache.
-    pub const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self {
             entries: Vec::new(),
         }

@@ -86,7 +86,7 @@ non_negative! {
 
 impl Offset {
     /// Adds `count` to the offset. Returns `None` if the sum exceeds [`Offset::MAX`].
-    pub const fn checked_add(self, count: u64) -> Option<Self> {
+    pub(crate) const fn checked_add(self, count: u64) -> Option<Self> {
         match self.0.checked_add_unsigned(count) {
             Some(raw) => Some(Self(raw)),
             None => None,

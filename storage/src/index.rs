@@ -26,7 +26,6 @@ pub(crate) use aborted::{AbortedTxnIndex, AbortedTxnSnapshot};
 pub use active::ActiveIndex;
 pub use bytes::IndexBytes;
 pub(crate) use entry::IndexEntry;
-pub use list::ListSnapshot;
 pub(crate) use offset::OffsetIndexSnapshot;
 pub(crate) use offset::last_entry_at_or_below;
 pub use offset::{ActiveOffsetIndex, OffsetEntry, OffsetIndexBytes};

@@ -385,13 +385,8 @@ impl Journal {
     }
 
     /// The number of logs that the journal lists.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.lock().logs.len()
-    }
-
-    /// Whether the journal lists no logs.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 
     /// Appends a record with the state of a log, without syncing it. Returns the record's number,

@@ -54,7 +54,7 @@ pub struct MetaProperties {
 
 impl MetaProperties {
     /// Encodes the properties as the text of a `meta.properties` file.
-    pub fn encode(&self) -> String {
+    pub(crate) fn encode(&self) -> String {
         let mut out = String::from("#\n");
         properties::write_pair(&mut out, "version", &VERSION.to_string());
         if let Some(cluster_id) = &self.cluster_id {

@@ -23,7 +23,7 @@ pub mod rng;
 mod storage_port;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, MutexGuard};
 
 use ottla_platform::sync::{Condvar, Mutex};
@@ -323,7 +323,6 @@ pub struct SimFs {
 pub struct SimFile {
     fs: SimFs,
     inode: u64,
-    path: PathBuf,
 }
 
 impl SimFs {
@@ -368,11 +367,10 @@ impl SimFs {
         Ok(state)
     }
 
-    fn open_inode(&self, path: &Path, inode: u64) -> SimFile {
+    fn open_inode(&self, inode: u64) -> SimFile {
         SimFile {
             fs: self.clone(),
             inode,
-            path: path.to_owned(),
         }
     }
 
@@ -396,7 +394,7 @@ impl SimFs {
         state.image.inodes.insert(id, Inode::default());
         state.image.names.link(path, id);
         drop(state);
-        Ok(self.open_inode(path, id))
+        Ok(self.open_inode(id))
     }
 
     /// Opens an existing file.
@@ -404,7 +402,7 @@ impl SimFs {
         let state = self.state_to_open()?;
         let inode = find(&state, path)?;
         drop(state);
-        Ok(self.open_inode(path, inode))
+        Ok(self.open_inode(inode))
     }
 
     /// Gives a file a new name in one step.
@@ -470,13 +468,8 @@ impl SimFs {
 }
 
 impl SimFile {
-    /// The name it was opened under.
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
     /// Its size in bytes.
-    pub fn size(&self) -> io::Result<u64> {
+    pub(crate) fn size(&self) -> io::Result<u64> {
         self.read_with(|live| u64::try_from(live.len()).unwrap_or(u64::MAX))
     }
 
@@ -581,7 +574,7 @@ impl SimFile {
     }
 
     /// Makes the content durable.
-    pub fn sync(&self) -> io::Result<()> {
+    pub(crate) fn sync(&self) -> io::Result<()> {
         self.run_hook(|faults| faults.before_sync.take())?;
         let mut state = self.fs.state_for_sync(Some(self.inode))?;
         state.counts.file_syncs += 1;

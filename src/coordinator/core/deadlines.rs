@@ -6,7 +6,7 @@ use ottla_storage::time::MonoMillis;
 
 /// The deadline of each key, indexed both by key and by time.
 #[derive(Clone, Debug)]
-pub struct Deadlines<K> {
+pub(crate) struct Deadlines<K> {
     at: BTreeMap<K, MonoMillis>,
     by_time: BTreeSet<(MonoMillis, K)>,
 }
@@ -22,7 +22,7 @@ impl<K> Default for Deadlines<K> {
 
 impl<K: Clone + Ord> Deadlines<K> {
     /// Sets the deadline of `key`, replacing any previous deadline.
-    pub fn set(&mut self, key: K, at: MonoMillis) {
+    pub(crate) fn set(&mut self, key: K, at: MonoMillis) {
         match self.at.insert(key.clone(), at) {
             Some(before) if before == at => {}
             Some(before) => {
@@ -43,7 +43,7 @@ impl<K: Clone + Ord> Deadlines<K> {
     }
 
     /// Sets the deadline of `key`, or removes it if `at` is `None`.
-    pub fn put(&mut self, key: K, at: Option<MonoMillis>) {
+    pub(crate) fn put(&mut self, key: K, at: Option<MonoMillis>) {
         match at {
             Some(at) => self.set(key, at),
             None => self.cancel(&key),
@@ -51,12 +51,12 @@ impl<K: Clone + Ord> Deadlines<K> {
     }
 
     /// The deadline of `key`.
-    pub fn get(&self, key: &K) -> Option<MonoMillis> {
+    pub(crate) fn get(&self, key: &K) -> Option<MonoMillis> {
         self.at.get(key).copied()
     }
 
     /// The earliest deadline.
-    pub fn next(&self) -> Option<MonoMillis> {
+    pub(crate) fn next(&self) -> Option<MonoMillis> {
         self.by_time.first().map(|(at, _)| *at)
     }
 

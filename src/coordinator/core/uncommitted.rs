@@ -62,7 +62,7 @@ impl<Contents, Waiter> Default for Uncommitted<Contents, Waiter> {
 impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
     /// The id that the next batch will get. Waiters can register for that batch before it is
     /// pushed.
-    pub fn next(&self) -> BatchId {
+    pub(crate) fn next(&self) -> BatchId {
         self.next
     }
 
@@ -115,7 +115,7 @@ impl<Contents, Waiter> Uncommitted<Contents, Waiter> {
     /// Marks the batch as refused by the log, and returns its contents. The requests that wait for
     /// the batch stay queued. The method `committed` returns them once all earlier batches are
     /// committed.
-    pub fn refused(&mut self, id: BatchId) -> Option<Contents> {
+    pub(crate) fn refused(&mut self, id: BatchId) -> Option<Contents> {
         let batch = self.batch_mut(id)?;
         batch.end = Some(Offset::ZERO);
         batch.contents.take()

@@ -50,7 +50,7 @@ mod tests;
 mod votes;
 
 pub(crate) use self::member::ClassicMember;
-pub use self::subscription::Subscribed;
+pub(crate) use self::subscription::Subscribed;
 pub(super) use self::votes::Votes;
 
 /// The protocol type of consumers, as opposed to Kafka Connect's workers and other users of groups.
@@ -73,7 +73,7 @@ enum Timer {
 
 /// A group of the classic protocol.
 #[derive(Clone, Debug)]
-pub struct ClassicGroup {
+pub(crate) struct ClassicGroup {
     id: GroupId,
     state: State,
     /// When the group's state was last set. `None` for a new group, or if the group's record in the
@@ -93,7 +93,7 @@ pub struct ClassicGroup {
 
 impl ClassicGroup {
     /// Creates an empty group that has no record in the log.
-    pub fn new(id: GroupId) -> Self {
+    pub(crate) fn new(id: GroupId) -> Self {
         Self {
             id,
             state: State::Empty,
@@ -138,7 +138,7 @@ impl ClassicGroup {
     /// The group rebalances if all its members lack an assignment, because the leader's `SyncGroup`
     /// may never have arrived. A group that exceeds `group.max.size` also rebalances, and refuses
     /// the members that rejoin last.
-    pub fn start(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
+    pub(crate) fn start(&mut self, cx: &Cx<'_>, fx: &mut Effects) {
         for id in self.members.ids_matching(|_| true) {
             self.refresh_session(cx, &id);
         }
@@ -162,7 +162,7 @@ impl ClassicGroup {
 
     /// Whether the group is in the state `Empty`. This is false during the initial rebalance delay,
     /// even if all members have left.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.state == State::Empty
     }
 
@@ -173,7 +173,7 @@ impl ClassicGroup {
     }
 
     /// Describes the group for `DescribeGroups`.
-    pub fn describe(&self) -> Described {
+    pub(crate) fn describe(&self) -> Described {
         let stable = self.protocol.as_ref();
         let stable = stable.filter(|_| self.state == State::Stable);
         let members = self.members.iter().map(|member| DescribedMember {
@@ -192,7 +192,7 @@ impl ClassicGroup {
     }
 
     /// The group's entry for `ListGroups`.
-    pub fn listed(&self) -> Listed {
+    pub(crate) fn listed(&self) -> Listed {
         Listed {
             group: self.id.clone(),
             protocol_type: Arc::clone(&self.protocol_type),
@@ -226,7 +226,7 @@ impl ClassicGroup {
     }
 
     /// The value of the group's record in the log.
-    pub fn value(&self) -> ClassicValue {
+    pub(crate) fn value(&self) -> ClassicValue {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members = self.members.iter();
         ClassicValue {

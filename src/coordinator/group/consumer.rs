@@ -44,8 +44,8 @@ use super::{heap, pace};
 use crate::core::deadlines::Deadlines;
 
 pub(crate) use convert::check_upgrade;
-pub use heartbeat::check;
-pub use offsets::MayCommit;
+pub(crate) use heartbeat::check;
+pub(crate) use offsets::MayCommit;
 
 use durable_state::DurableState;
 use reconcile::MemberState;
@@ -65,7 +65,7 @@ const PAUSE_BETWEEN_MEMBER_REMOVALS: Duration = Duration::from_millis(1);
 
 /// A consumer group.
 #[derive(Clone, Debug)]
-pub struct ConsumerGroup {
+pub(crate) struct ConsumerGroup {
     id: GroupId,
     durable_state: DurableState,
     timers: Deadlines<(MemberId, Timer)>,
@@ -100,7 +100,7 @@ enum Timer {
 
 impl ConsumerGroup {
     /// Creates a group without any state, and writes no record.
-    pub fn new(id: GroupId) -> Self {
+    pub(crate) fn new(id: GroupId) -> Self {
         Self {
             id,
             durable_state: DurableState::default(),
@@ -127,7 +127,7 @@ impl ConsumerGroup {
 
     /// Applies the contents of one log record to the group. Records for other kinds of groups are
     /// ignored.
-    pub fn replay(&mut self, fact: Fact) {
+    pub(crate) fn replay(&mut self, fact: Fact) {
         if self.durable_state.apply(fact) {
             self.cached_topics_hash = None;
         }
@@ -141,7 +141,7 @@ impl ConsumerGroup {
 
     /// Starts the members' timers after the group was loaded from the log. Each timeout counts from
     /// now.
-    pub fn start(&mut self, cx: &Cx<'_>) {
+    pub(crate) fn start(&mut self, cx: &Cx<'_>) {
         let ids: Vec<MemberId> = self.durable_state.members().keys().cloned().collect();
         for id in ids {
             self.restart_session_timer(cx, &id);
@@ -189,7 +189,7 @@ impl ConsumerGroup {
     }
 
     /// Whether the group has no members.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.durable_state.members().is_empty()
     }
 

@@ -27,7 +27,7 @@ impl Cx<'_> {
 /// coordinator holds the responses back until these records, and all earlier records about the
 /// group's members, are committed.
 #[derive(Debug, Default)]
-pub struct Effects {
+pub(crate) struct Effects {
     /// The records to append in one batch, in this order.
     pub records: Vec<Record>,
     /// The responses to send, each with the id of the request that it answers. No request is
@@ -60,17 +60,17 @@ impl fmt::Display for Said<'_> {
 
 impl Effects {
     /// Queues a record for appending.
-    pub fn write(&mut self, record: Record) {
+    pub(crate) fn write(&mut self, record: Record) {
         self.records.push(record);
     }
 
     /// Queues a message for the node's log.
-    pub fn note(&mut self, note: fmt::Arguments<'_>) {
+    pub(crate) fn note(&mut self, note: fmt::Arguments<'_>) {
         self.notes.push(note.to_string());
     }
 
     /// Queues the response to a request.
-    pub fn answer(&mut self, ask: AskId, response: Response) {
+    pub(crate) fn answer(&mut self, ask: AskId, response: Response) {
         self.answers.push((ask, response));
     }
 }

@@ -246,11 +246,11 @@ fn requested_group(request: &Request) -> Option<&GroupId> {
 }
 
 /// The effects of an event on each group that it concerned.
-pub type Outcomes = Vec<(GroupId, Effects)>;
+pub(crate) type Outcomes = Vec<(GroupId, Effects)>;
 
 /// The groups that are stored in one partition of `__consumer_offsets`.
 #[derive(Clone, Debug, Default)]
-pub struct Groups {
+pub(crate) struct Groups {
     all: BTreeMap<GroupId, Group>,
     deadlines: Deadlines<GroupId>,
     scan: BackgroundScan,
@@ -267,12 +267,12 @@ pub struct Groups {
 
 impl Groups {
     /// The number of groups.
-    pub fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.all.len()
     }
 
     /// Applies the next record of the log during a load.
-    pub fn replay(&mut self, record: Record) {
+    pub(crate) fn replay(&mut self, record: Record) {
         let Record { group: id, fact } = record;
         self.touched.insert(id.clone());
         let is_gone = matches!(
@@ -369,7 +369,7 @@ impl Groups {
     }
 
     /// Starts the members' sessions and the expiry checks, once the log is replayed.
-    pub fn start(&mut self, cx: &Cx<'_>) -> Outcomes {
+    pub(crate) fn start(&mut self, cx: &Cx<'_>) -> Outcomes {
         let interval = cx.settings.offsets_retention_check_interval;
         self.scan.next_sweep = Some(cx.now.saturating_add(interval));
         self.scan.is_wanted = true;
@@ -397,7 +397,7 @@ impl Groups {
 
     /// Handles a request. For `List`, `Survey` and `SurveyGroups`, which concern several groups,
     /// the returned group id is empty.
-    pub fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request) -> Outcomes {
+    pub(crate) fn ask(&mut self, cx: &Cx<'_>, ask: AskId, request: Request) -> Outcomes {
         let mut fx = Effects::default();
         if let Some(id) = requested_group(&request)
             && let Some(group) = self.all.get_mut(id)
@@ -606,7 +606,7 @@ impl Groups {
     }
 
     /// Discards a transactional offset record that the log has refused.
-    pub fn refused(&mut self, record: &Record) {
+    pub(crate) fn refused(&mut self, record: &Record) {
         if let (Fact::Offset(of, _), Some(group)) = (&record.fact, self.all.get_mut(&record.group))
         {
             group.offsets.remove_in_flight(of, true);

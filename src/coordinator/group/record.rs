@@ -61,7 +61,7 @@ impl Record {
     }
 
     /// A rough estimate of the record's size in the log. Some fields are not counted.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         RECORD_OVERHEAD_BYTES + self.group.as_str().len() + self.fact.estimated_size()
     }
 }

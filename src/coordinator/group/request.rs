@@ -640,7 +640,7 @@ impl Request {
     /// A heartbeat is treated as a write only if it joins the group. Other heartbeats can write
     /// records too, but refusing them would make the members' sessions expire. The number of
     /// members limits how many records they write.
-    pub fn writes(&self) -> bool {
+    pub(crate) fn writes(&self) -> bool {
         match self {
             Self::ConsumerHeartbeat(heartbeat) => heartbeat.epoch == 0,
             Self::ShareHeartbeat(heartbeat) => heartbeat.epoch == 0,
@@ -670,7 +670,7 @@ impl Request {
 
     /// A rough estimate of the size that the request's data would have in the log. Requests that
     /// carry no such data count as 0.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let of = |group: &GroupId, of: &TopicPartition| {
             RECORD_OVERHEAD_BYTES + group.as_str().len() + of.topic.len()
         };
@@ -708,7 +708,7 @@ impl Request {
 
 impl Protocol {
     /// The protocol's approximate size in the log.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         ENTRY_OVERHEAD_BYTES + self.name.len() + self.metadata.len()
     }
 
@@ -722,14 +722,14 @@ impl Protocol {
 
 impl Client {
     /// The approximate size of the id and the address in the log.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         ENTRY_OVERHEAD_BYTES + self.id.len() + self.host.len()
     }
 }
 
 impl Join {
     /// The joining member's approximate size in the log.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let names = self.group.as_str().len() + self.new_member.as_str().len();
         let protocols = self.protocols.iter().map(Protocol::bytes);
         RECORD_OVERHEAD_BYTES + names + self.client.bytes() + protocols.sum::<usize>()
@@ -738,7 +738,7 @@ impl Join {
 
 impl Sync {
     /// The approximate size of the assignments in the log.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let parts = self.assignments.iter();
         parts
             .map(|(_, part)| ENTRY_OVERHEAD_BYTES + part.len())

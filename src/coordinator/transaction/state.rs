@@ -111,7 +111,7 @@ pub struct Transaction {
 
 /// The result of applying a request to a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Answer without changing the state.
     Answer(Answer),
     /// Write the new state, and then answer.
@@ -126,7 +126,7 @@ impl Transaction {
     ///
     /// # Errors
     /// [`TxnError::NeedsProducerId`] if `init` has no `spare_id`.
-    pub fn first(init: &Init, now: WallMillis) -> Result<Step, TxnError> {
+    pub(crate) fn first(init: &Init, now: WallMillis) -> Result<Step, TxnError> {
         let producer = Producer::with_new_id(init.spare_id)?;
         let first = Self {
             producer,
@@ -159,7 +159,7 @@ impl Transaction {
     }
 
     /// The approximate size of the record in the log.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         let mut last = None;
         let sizes = self.partitions.iter().map(|of| {
             let is_new_topic = last.replace(&of.topic) != Some(&of.topic);
@@ -276,7 +276,7 @@ impl Transaction {
     ///
     /// # Errors
     /// [`TxnError::WrongProducerId`], [`TxnError::Fenced`].
-    pub fn verify(&self, verify: &Partitions) -> Result<Step, TxnError> {
+    pub(crate) fn verify(&self, verify: &Partitions) -> Result<Step, TxnError> {
         self.check_producer(verify.producer)?;
         if matches!(self.state, State::Prepare { .. }) {
             return Ok(Step::Wait(None));
@@ -291,7 +291,7 @@ impl Transaction {
     /// # Errors
     /// [`TxnError::WrongProducerId`], [`TxnError::Fenced`], [`TxnError::InvalidState`],
     /// [`TxnError::NeedsProducerId`].
-    pub fn end(&self, end: &End, now: WallMillis) -> Result<Step, TxnError> {
+    pub(crate) fn end(&self, end: &End, now: WallMillis) -> Result<Step, TxnError> {
         match end.version {
             TxnVersion::V1 => self.end_without_epoch_bump(end, now),
             TxnVersion::V2 => self.end_with_epoch_bump(end, now),

@@ -149,11 +149,6 @@ pub struct BrokersImage {
 }
 
 impl BrokersImage {
-    /// How many brokers are registered.
-    pub const fn count(&self) -> usize {
-        self.by_id.len()
-    }
-
     /// The registration of the broker `id`.
     pub fn find(&self, id: BrokerId) -> Option<&Arc<BrokerImage>> {
         self.by_id.find(&id)

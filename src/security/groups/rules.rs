@@ -27,7 +27,7 @@ pub enum Holders {
 }
 
 impl GroupRules {
-    pub fn of(image: &MetadataImage) -> Self {
+    pub(crate) fn of(image: &MetadataImage) -> Self {
         let is_set = |key| value(image, key).is_some();
         Self {
             holders: Holders::of(is_set(CLAIM), is_set(ISSUERS)),

@@ -117,7 +117,7 @@ impl Compression {
 
     /// The codec's name in a producer's `compression.type`. Topic configs use the same names,
     /// except `uncompressed` for `none`.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
             Self::Gzip => "gzip",

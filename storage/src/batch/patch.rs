@@ -36,17 +36,12 @@ impl<'a> BatchMut<'a> {
     }
 
     /// The batch's header, including the changes made through this wrapper.
-    pub const fn header(&self) -> &BatchHeader {
+    pub(crate) const fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// The bytes of the whole batch, including the changes made through this wrapper.
-    pub const fn bytes(&self) -> &[u8] {
-        self.bytes
-    }
-
     /// Consumes the wrapper and returns the bytes of the batch.
-    pub fn into_bytes(self) -> &'a [u8] {
+    pub(crate) fn into_bytes(self) -> &'a [u8] {
         self.bytes
     }
 

@@ -30,7 +30,7 @@ impl CompactedLog {
     }
 
     /// The topic's name.
-    pub fn topic(&self) -> &str {
+    pub(crate) fn topic(&self) -> &str {
         &self.0.topic
     }
 

@@ -20,7 +20,7 @@ pub struct ActiveIndex<E> {
 impl<E: IndexEntry> ActiveIndex<E> {
     /// Creates an empty index for the segment with base offset `base`. The index accepts as many
     /// entries as fit in `size_max` bytes.
-    pub fn new(base: Offset, size_max: usize) -> Self {
+    pub(crate) fn new(base: Offset, size_max: usize) -> Self {
         Self {
             base,
             entries_max: size_max / E::SIZE,
@@ -34,7 +34,11 @@ impl<E: IndexEntry> ActiveIndex<E> {
     /// [`IndexError::Size`] or [`IndexError::NotRising`] if the file is corrupt, and
     /// [`IndexError::Full`] if it has more entries than the in-memory list can hold. In each case
     /// the caller must rebuild the file.
-    pub fn from_bytes(base: Offset, bytes: &[u8], size_max: usize) -> Result<Self, IndexError> {
+    pub(crate) fn from_bytes(
+        base: Offset,
+        bytes: &[u8],
+        size_max: usize,
+    ) -> Result<Self, IndexError> {
         let stored = IndexBytes::new(base, bytes);
         stored.verify()?;
         let mut index = Self::new(base, size_max);
@@ -81,22 +85,17 @@ impl<E: IndexEntry> ActiveIndex<E> {
     }
 
     /// The number of entries.
-    pub const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.list.len()
     }
 
-    /// Whether the index has no entries.
-    pub const fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// The last entry, or `None` if the index is empty.
-    pub fn last(&self) -> Option<E> {
+    pub(crate) fn last(&self) -> Option<E> {
         self.list.last()
     }
 
     /// A snapshot of the current entries, for readers.
-    pub fn snapshot(&self) -> ListSnapshot<E> {
+    pub(crate) fn snapshot(&self) -> ListSnapshot<E> {
         self.list.snapshot()
     }
 

@@ -108,24 +108,19 @@ impl<E: Copy> AppendOnlyList<E> {
 
 /// An immutable snapshot of a list. It shares the writer's storage, so it is cheap to clone.
 #[derive(Clone, Debug)]
-pub struct ListSnapshot<E> {
+pub(crate) struct ListSnapshot<E> {
     cells: Arc<ChunkedStorage<E>>,
     len: usize,
 }
 
 impl<E: Copy> ListSnapshot<E> {
     /// The number of entries.
-    pub const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether the snapshot has no entries.
-    pub const fn is_empty(&self) -> bool {
-        self.len == 0
-    }
-
     /// The entry at `index`.
-    pub fn get(&self, index: usize) -> Option<E> {
+    pub(crate) fn get(&self, index: usize) -> Option<E> {
         if index < self.len {
             self.cells.get(index)
         } else {

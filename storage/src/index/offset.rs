@@ -67,7 +67,7 @@ impl ActiveOffsetIndex {
     /// # Errors
     /// [`IndexError::Full`], [`IndexError::OutOfRange`] or [`IndexError::NotRising`]. After an
     /// error, the index is unchanged.
-    pub fn append(&mut self, entry: OffsetEntry) -> Result<(), IndexError> {
+    pub(crate) fn append(&mut self, entry: OffsetEntry) -> Result<(), IndexError> {
         if self.is_full() {
             return Err(self.index_full_error());
         }

@@ -60,7 +60,7 @@ pub struct SegmentIndex {
 
 impl SegmentIndex {
     /// The indexes of an empty segment.
-    pub fn new(base: Offset, limits: IndexLimits) -> Self {
+    pub(crate) fn new(base: Offset, limits: IndexLimits) -> Self {
         Self {
             base,
             interval: limits.interval,

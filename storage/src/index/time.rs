@@ -68,7 +68,7 @@ impl ActiveTimeIndex {
     /// - [`IndexError::OutOfRange`] if the offset does not fit the segment.
     /// - [`IndexError::NotRising`] if the entry has a higher timestamp but a lower offset than the
     ///   last entry.
-    pub fn append(&mut self, entry: TimeEntry) -> Result<(), IndexError> {
+    pub(crate) fn append(&mut self, entry: TimeEntry) -> Result<(), IndexError> {
         if self.is_full() {
             return Err(self.index_full_error());
         }

@@ -192,17 +192,7 @@ pub struct Committed {
     pub bytes: u64,
 }
 
-impl AppendGroup<'_> {
-    /// Whether the group has nothing to write, for example because all its batches were duplicates.
-    pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
-    }
-
-    /// The total size of the group's batches, in bytes.
-    pub fn bytes(&self) -> u64 {
-        self.bytes
-    }
-}
+impl AppendGroup<'_> {}
 
 impl PartitionLog {
     /// Creates an empty append group, whose first batch will start at the log end offset.

@@ -38,7 +38,7 @@ impl ClassicGroup {
     }
 
     /// The protocol chosen for the current generation. `None` if the generation has no members.
-    pub fn protocol(&self) -> Option<&Arc<str>> {
+    pub(crate) fn protocol(&self) -> Option<&Arc<str>> {
         self.protocol.as_ref()
     }
 

@@ -29,7 +29,7 @@ const PENDING_MEMBERS_MAX: usize = 10_000;
 impl ClassicGroup {
     /// Handles a `JoinGroup` request. The response may be delayed, usually until the next
     /// generation starts.
-    pub fn join(&mut self, cx: &Cx<'_>, ask: AskId, join: &Join, fx: &mut Effects) {
+    pub(crate) fn join(&mut self, cx: &Cx<'_>, ask: AskId, join: &Join, fx: &mut Effects) {
         let outcome = if let Err(error) = self.check_size_limits(cx, join) {
             self.handle_join_over_size_limit(cx, join, &error, fx);
             Err(error)

@@ -8,7 +8,7 @@ use crate::group::request::{AskId, Leave, Leaving, Response};
 impl ClassicGroup {
     /// Removes the named members, and answers with one result for each. The whole request causes at
     /// most one rebalance.
-    pub fn leave(&mut self, cx: &Cx<'_>, ask: AskId, leave: &Leave, fx: &mut Effects) {
+    pub(crate) fn leave(&mut self, cx: &Cx<'_>, ask: AskId, leave: &Leave, fx: &mut Effects) {
         let members = leave.members.iter();
         let answers: Vec<_> = members
             .map(|it| self.remove_leaving_member(it, fx))

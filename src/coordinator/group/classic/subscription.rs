@@ -10,7 +10,7 @@ use super::ClassicGroup;
 
 /// The topics that a group is subscribed to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Subscribed {
+pub(crate) enum Subscribed {
     /// The group subscribes to exactly these topics.
     To(BTreeSet<String>),
     /// The topics are unknown, so the group must be assumed to subscribe to every topic. Either a
@@ -20,7 +20,7 @@ pub enum Subscribed {
 
 impl Subscribed {
     /// Whether the group is, or may be, subscribed to the topic.
-    pub fn contains(&self, topic: &str) -> bool {
+    pub(crate) fn contains(&self, topic: &str) -> bool {
         match self {
             Self::To(topics) => topics.contains(topic),
             Self::ToAny => true,

@@ -16,7 +16,7 @@ use crate::group::request::{AskId, Response, Sync, Synced};
 impl ClassicGroup {
     /// Handles a `SyncGroup` request. A valid request waits for the leader's assignment, unless the
     /// group already has the assignment.
-    pub fn sync(&mut self, cx: &Cx<'_>, ask: AskId, sync: &Sync, fx: &mut Effects) {
+    pub(crate) fn sync(&mut self, cx: &Cx<'_>, ask: AskId, sync: &Sync, fx: &mut Effects) {
         if let Err(error) = self.check_sync(cx, sync) {
             return fx.answer(ask, Response::Sync(Err(error)));
         }

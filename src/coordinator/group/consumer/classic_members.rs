@@ -30,7 +30,7 @@ use crate::group::request::{
 
 impl ConsumerGroup {
     /// Answers a classic member's `JoinGroup` request.
-    pub fn join(&mut self, cx: &Cx<'_>, ask: AskId, join: &Join, fx: &mut Effects) {
+    pub(crate) fn join(&mut self, cx: &Cx<'_>, ask: AskId, join: &Join, fx: &mut Effects) {
         let joined = self
             .handle_classic_join(cx, join, fx)
             .map_err(|error| match error {
@@ -41,7 +41,7 @@ impl ConsumerGroup {
     }
 
     /// Answers a classic member's `SyncGroup` request.
-    pub fn sync(&mut self, cx: &Cx<'_>, ask: AskId, sync: &Sync, fx: &mut Effects) {
+    pub(crate) fn sync(&mut self, cx: &Cx<'_>, ask: AskId, sync: &Sync, fx: &mut Effects) {
         let synced = self.handle_classic_sync(cx, sync);
         fx.answer(ask, Response::Sync(synced));
     }

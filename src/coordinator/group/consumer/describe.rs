@@ -10,7 +10,7 @@ use crate::group::request::{ConsumerDescribed, ConsumerDescribedMember, Listed};
 
 impl ConsumerGroup {
     /// Describes the group and its members for `ConsumerGroupDescribe`.
-    pub fn describe(&self, settings: &GroupConfig) -> ConsumerDescribed {
+    pub(crate) fn describe(&self, settings: &GroupConfig) -> ConsumerDescribed {
         let members = self.durable_state.members().iter();
         ConsumerDescribed {
             state: self.state_name(),
@@ -24,7 +24,7 @@ impl ConsumerGroup {
     }
 
     /// The group's entry for `ListGroups`.
-    pub fn listed(&self) -> Listed {
+    pub(crate) fn listed(&self) -> Listed {
         Listed {
             group: self.id.clone(),
             protocol_type: CONSUMER.into(),

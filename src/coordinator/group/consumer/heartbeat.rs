@@ -25,7 +25,10 @@ use crate::group::request::{AskId, ConsumerHeard, ConsumerHeartbeat, Partitions,
 ///
 /// # Errors
 /// [`GroupError::InvalidRequest`], [`GroupError::UnsupportedAssignor`].
-pub fn check(heartbeat: &ConsumerHeartbeat, settings: &GroupConfig) -> Result<(), GroupError> {
+pub(crate) fn check(
+    heartbeat: &ConsumerHeartbeat,
+    settings: &GroupConfig,
+) -> Result<(), GroupError> {
     let is_blank = |text: &str| text.trim().is_empty();
     let invalid = |why| Err(GroupError::InvalidRequest(why));
     if is_blank(heartbeat.group.as_str()) {

@@ -18,7 +18,7 @@ use crate::group::request::Identity;
 
 /// The partitions for which a client may commit offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum MayCommit {
+pub(crate) enum MayCommit {
     /// All partitions.
     All,
     /// Only those of the member's partitions that it already owned in the member epoch that its
@@ -37,7 +37,7 @@ impl MayCommit {
     ///
     /// # Errors
     /// [`GroupError::StaleMemberEpoch`].
-    pub fn check(&self, topic: Option<TopicId>, partition: i32) -> Result<(), GroupError> {
+    pub(crate) fn check(&self, topic: Option<TopicId>, partition: i32) -> Result<(), GroupError> {
         let Self::HeldSince { epoch, since } = self else {
             return Ok(());
         };
