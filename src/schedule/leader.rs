@@ -217,7 +217,6 @@ impl Leader {
 
     pub fn handle(&mut self, now: Now, log: LogEnds, event: Event, effects: &mut Vec<Effect>) {
         match event {
-            Event::Tick => {}
             Event::Loaded(stored) => self.on_loaded(now.mono, stored),
             Event::Read { entries, end } => self.on_read(&entries, end),
             Event::Confirmed => {
@@ -238,7 +237,7 @@ impl Leader {
             // waiting for it, and a closed progress would then overwrite the successor's open one.
             Event::Stop if self.commits.is_open() => self.phase = Phase::Stopping,
             Event::Stop if self.phase != Phase::Stopped => self.finish(effects),
-            Event::Stop => {}
+            Event::Tick | Event::Stop => {}
         }
         self.wake = Wake::default();
         match self.phase {
