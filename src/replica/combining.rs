@@ -160,12 +160,7 @@ impl<E, W: Writer<E>> Combining<E, W> {
     /// when there may be room.
     ///
     /// After `Ready`, `event` is `None`. Call `run` afterwards.
-    pub fn poll_submit(
-        &self,
-        size: usize,
-        event: &mut Option<E>,
-        waker: &Waker,
-    ) -> Poll<()> {
+    pub fn poll_submit(&self, size: usize, event: &mut Option<E>, waker: &Waker) -> Poll<()> {
         let mut queue = lock(&self.queue);
         if !queue.has_room(size, &self.limits) {
             if !queue.waiting.iter().any(|waiting| waiting.will_wake(waker)) {
