@@ -6,6 +6,7 @@
 //!
 //! The public items of this crate are meant only for ottla's other crates and for tests.
 
+pub mod aborted;
 pub mod activity;
 pub mod apply;
 pub mod backlog;
@@ -22,6 +23,7 @@ mod problems;
 pub mod registry;
 pub mod remote;
 pub mod request;
+pub mod schedules;
 mod share;
 pub mod threads;
 pub mod transactions;
@@ -124,6 +126,8 @@ pub struct Broker {
     pub quotas: Quotas,
     /// The metrics that clients push.
     pub client_metrics: ClientMetrics,
+    /// The state of the partitions of schedule topics that this broker leads.
+    pub schedules: Arc<schedules::Board>,
     sessions: Mutex<SessionCache>,
     deposals: Mutex<deposed::Deposals>,
     last_fetches: LastFetchCacheBudget,
@@ -207,6 +211,7 @@ impl Broker {
             sessions: Mutex::new(SessionCache::new(session_count)),
             deposals: Mutex::default(),
             last_fetches: LastFetchCacheBudget::default(),
+            schedules: Arc::default(),
             shares: share::ShareGroupsState::default(),
             worker_pools: WorkerPools::default(),
             disk_reads: DiskReadPool::default(),

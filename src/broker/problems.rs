@@ -93,6 +93,12 @@ impl Broker {
         found.extend(self.replicas.counters().holdings.problems());
         found.extend(cluster::quorum_problems(self, &image));
         found.extend(share::problems::dead_letter_write_problems(self, &image));
+        let schedules = self.schedules.statuses();
+        found.extend(crate::schedules::problems(
+            &image,
+            &schedules,
+            ottla_telemetry::clock::wall(),
+        ));
         found.extend(self.security.unknown_groups_problem());
         let activity = self.activity.get().and_then(Weak::upgrade);
         found.extend(activity.and_then(|it| it.lag_problem()));

@@ -46,7 +46,7 @@ use ottla_wire::Uuid;
 use ottla_wire::error_code::ErrorCode;
 
 use crate::Broker;
-use crate::request::authorize::{Operation, Resource, authorize, find_allowed_topic};
+use crate::request::authorize::{Operation, authorize_group, find_allowed_topic};
 use crate::request::context::Context;
 use crate::request::partitions::{self, PartitionLookupError, TopicNameOrId};
 use crate::request::read_only;
@@ -147,7 +147,7 @@ pub(crate) fn check_group_access(
         let message = Feature::ShareGroups.refusal().to_string();
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
     }
-    if !authorize(cx, operation, Resource::Group(group)) {
+    if !authorize_group(cx, operation, group) {
         return Err(ErrorCode::GroupAuthorizationFailed.into());
     }
     let image = cx.broker.metadata.load();

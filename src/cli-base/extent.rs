@@ -7,6 +7,7 @@ use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
 
 use crate::consequences::{self, Consequence, Loss, survey};
+use crate::schedules::{self, Schedule};
 
 /// A topic and the index of one of its partitions.
 pub type Name = (String, i32);
@@ -56,10 +57,25 @@ pub async fn of_deletion(client: &Client, names: &[String]) -> Option<Consequenc
         record_count(client, &partitions_in(&metadata)).await
     })
     .await;
-    let message = format!(
+    let mut message = format!(
         "this deletes {} with {}, and the offsets of the groups that read them",
         listed(&names),
         consequences::records(count)
     );
+    let schedules = survey(client, async |client| {
+        schedules::among(client, None).await.ok()
+    })
+    .await;
+    for Schedule { topic, target, .. } in schedules.iter().flatten() {
+        if names.contains(topic) {
+            message = format!(
+                "{message}; the waiting records of the schedule {topic} will not be delivered"
+            );
+        } else if names.contains(target) {
+            message = format!(
+                "{message}; the schedule {topic} delivers nothing while {target} is missing"
+            );
+        }
+    }
     (!names.is_empty()).then(|| Loss::Records.of(count, message))
 }

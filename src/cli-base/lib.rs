@@ -30,6 +30,7 @@ pub mod patience;
 pub mod private_file;
 pub mod profile;
 pub mod registry_location;
+pub mod schedules;
 pub mod selection;
 pub mod share;
 pub mod stops;

@@ -191,6 +191,24 @@ pub fn span(ms: u64) -> String {
     format!("{}{unit}", ms / size)
 }
 
+/// Bytes that were given as hexadecimal digits, with or without spaces.
+#[derive(Clone, Debug)]
+pub struct Hex(pub Vec<u8>);
+
+impl FromStr for Hex {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let digits: Vec<_> = text.chars().filter(|digit| *digit != ' ').collect();
+        let bytes = digits.chunks(2).map(|pair| match pair {
+            [high, low] => u8::try_from(high.to_digit(16)? * 16 + low.to_digit(16)?).ok(),
+            _ => None,
+        });
+        let bytes = bytes.collect::<Option<_>>().map(Self);
+        bytes.ok_or("expected pairs of the digits 0-9 and a-f, such as 0000002a")
+    }
+}
+
 /// A separator with the usual escapes: `\t`, `\n`, `\r`, `\0`, `\\`, `\xHH`.
 pub fn escaped_bytes(text: &str) -> Result<Bytes, String> {
     let mut bytes = Vec::with_capacity(text.len());

@@ -1,5 +1,6 @@
 //! `ottla produce`: sends lines of input as records.
 
+mod at;
 mod decoder;
 mod dry_run;
 mod exchange;
@@ -68,6 +69,10 @@ pub struct Options {
     /// Add this header to every record (repeatable); without `=`, the header has no value
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE")]
     headers: Vec<String>,
+    /// Have a schedule deliver the records after a delay such as +30m, or at a time such as
+    /// 2027-01-31T09:00:00Z (UTC unless it names a zone)
+    #[arg(long, value_name = "TIME")]
+    at: Option<at::At>,
     /// Send empty keys and values as null
     #[arg(short = 'Z', long)]
     null_on_empty: bool,
@@ -171,7 +176,10 @@ pub async fn run(options: Options) -> Result<()> {
         bail!("--keep-partitions needs JSON records, because a line of text names no partition");
     }
     let parsing = options.parsing()?;
-    let client = options.reporting.connect.client()?;
+    let mut client = options.reporting.connect.client()?;
+    if let Some(at) = options.at {
+        Box::pin(at.check(&mut client, &options.topic)).await?;
+    }
     let schemas = Box::pin(options.schemas.load(&options.reporting.connect, &parsing)).await?;
     let partitioner = match options.partitioner {
         None if options.hashes_keys() => Box::pin(sampling::choose(&client, &options.topic)).await,
@@ -235,6 +243,7 @@ impl Options {
             input: input::read(self.files.clone(), parsing.ends, decoding),
             parsing,
             headers: self.headers(),
+            at: self.at,
             unencoded,
             placement: self.placement(),
             failure: None,

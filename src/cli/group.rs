@@ -77,6 +77,15 @@ pub(super) async fn run(command: Command) -> Result<()> {
     }
 }
 
+/// The brokers refuse such a change too, but can only say that it is not authorized.
+fn check_not_reserved(group: &str) -> Result<()> {
+    anyhow::ensure!(
+        group != ottla_metadata::schedules::GROUP,
+        "the group {group} holds the progress of the schedules, and only the brokers change it; see `ottla schedule --help`"
+    );
+    Ok(())
+}
+
 pub(super) async fn check_exists(client: &mut Client, group: &str) -> Result<()> {
     match inspect::inspect(client, group).await? {
         Some(_) => Ok(()),

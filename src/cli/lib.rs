@@ -37,6 +37,7 @@ mod quorum;
 mod quota;
 mod reassign;
 mod remote;
+mod schedule;
 mod target;
 mod top;
 mod topic;
@@ -125,6 +126,9 @@ enum Command {
     /// Create, list, describe and delete work queues, and send their dead letters back
     #[command(subcommand)]
     Queue(queue::Command),
+    /// Show the records that wait for their time, cancel them, and pause their deliveries
+    #[command(subcommand)]
+    Schedule(schedule::Command),
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(txn::Command),
@@ -355,6 +359,7 @@ async fn run_client_command(command: Command) -> anyhow::Result<()> {
         Command::Top(options) => top::run(options).await,
         Command::Group(command) => group::run(command).await,
         Command::Queue(command) => Box::pin(queue::run(command)).await,
+        Command::Schedule(command) => Box::pin(schedule::run(command)).await,
         Command::Txn(command) => txn::run(command).await,
         Command::Producer(command) => producer::run(command).await,
         Command::User(command) => user::run(command).await,

@@ -3,5 +3,6 @@
 pub(crate) mod coordinators;
 pub(crate) mod leaderless;
 pub(crate) mod log_dirs;
+pub(crate) mod logs;
 pub(crate) mod problems;
 pub(crate) mod replica_logs;

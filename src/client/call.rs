@@ -62,6 +62,9 @@ use ottla_wire::messages::describe_producers::{
 };
 use ottla_wire::messages::describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
 use ottla_wire::messages::describe_remote::{DescribeRemoteRequest, DescribeRemoteResponse};
+use ottla_wire::messages::describe_schedules::{
+    DescribeSchedulesRequest, DescribeSchedulesResponse,
+};
 use ottla_wire::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
 };
@@ -115,6 +118,9 @@ use ottla_wire::messages::share_group_describe::{
 };
 use ottla_wire::messages::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
+use ottla_wire::messages::skip_scheduled_record::{
+    SkipScheduledRecordRequest, SkipScheduledRecordResponse,
 };
 use ottla_wire::messages::transfer_quorum::{TransferQuorumRequest, TransferQuorumResponse};
 use ottla_wire::messages::update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -279,6 +285,8 @@ calls! {
     ManageRemote ManageRemoteRequest<'_> => ManageRemoteResponse<'a>;
     UpdateRemote UpdateRemoteRequest<'_> => UpdateRemoteResponse<'a>;
     PurgeTopic PurgeTopicRequest<'_> => PurgeTopicResponse<'a>;
+    DescribeSchedules DescribeSchedulesRequest<'_> => DescribeSchedulesResponse<'a>;
+    SkipScheduledRecord SkipScheduledRecordRequest<'_> => SkipScheduledRecordResponse<'a>;
 }
 
 /// This client has one transaction for each epoch, so it speaks version 1 of their protocol, which

@@ -5,14 +5,16 @@
 //! layer below the topic's, a topic key is looked up under the names of its broker synonyms, in
 //! order.
 //!
+//! A schedule topic has its own defaults for a few keys, and inherits no values for them.
+//!
 //! Static values can differ between nodes. A setting on which the controller and a partition's
 //! leader must agree is therefore not read from the static layer. Instead, the controller makes its
 //! own static value the cluster's default when the cluster is created.
 
-use crate::StaticConfig;
 use crate::keys::broker_keys;
 use crate::keys::key::ConfigKey;
 use crate::keys::topic_keys::TopicKey;
+use crate::{StaticConfig, schedule};
 pub use ottla_metadata::Overrides;
 
 /// The name of the setting for the minimum size of the ISR.
@@ -112,6 +114,14 @@ impl<'a> Layers<'a> {
         let own = self
             .topic
             .and_then(|values| found(values, key.key.name, ConfigSource::Topic));
+        if let Some(fixed) = schedule::fixed_value(self.topic, key.key.name) {
+            let default = Found {
+                name: key.key.name.to_owned(),
+                text: fixed.to_owned(),
+                source: ConfigSource::Default,
+            };
+            return own.into_iter().chain([default]).collect();
+        }
         let names = key.synonyms.iter().map(|synonym| synonym.broker);
         own.into_iter().chain(self.below_topic(names)).collect()
     }

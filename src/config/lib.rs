@@ -31,6 +31,7 @@ mod node;
 pub mod pattern;
 pub mod registry;
 mod remote;
+pub mod schedule;
 pub mod security;
 pub mod share;
 pub mod source;

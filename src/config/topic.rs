@@ -10,6 +10,7 @@ use ottla_metadata::remote::BACKUP_EXCLUDE;
 use crate::keys::key::{Effect, ValueError};
 use crate::keys::topic_keys::TopicKey;
 use crate::keys::{broker_keys, topic_keys};
+use crate::schedule::ScheduleError;
 use crate::{Layers, Overrides, Tiering, suggest};
 
 /// The cleanup policy for old segments. If neither flag is set, all records are kept.
@@ -223,6 +224,9 @@ pub enum TopicConfigError {
          rejected dead letter would stop its queue. Require them on the queue's own topic instead."
     )]
     ValidatedDeadLetters,
+    /// The settings break a rule of schedule topics.
+    #[error(transparent)]
+    Schedule(#[from] ScheduleError),
 }
 
 /// The value of `min.insync.replicas`. An explicit value applies unchanged. The default is 2 for
@@ -278,7 +282,6 @@ impl TopicConfig {
         let mut cleanup = typed.cleanup();
         // A broker's default can change to compaction after the topic was tiered.
         cleanup.compact &= tiering.is_none();
-        let flush_messages = typed.limit(topic_keys::FLUSH_MESSAGES);
         Self {
             origin: TopicOrigin::Clients,
             segment_size: typed.number(topic_keys::SEGMENT_BYTES),
@@ -292,9 +295,9 @@ impl TopicConfig {
                 .limit(topic_keys::RETENTION_MS)
                 .map(Duration::from_millis),
             retention_size: typed.limit(topic_keys::RETENTION_BYTES),
-            flush_messages,
+            flush_messages: typed.limit(topic_keys::FLUSH_MESSAGES),
             flush_interval: typed.limit(topic_keys::FLUSH_MS).map(Duration::from_millis),
-            flush_on_ack: typed.flag(topic_keys::FLUSH_ON_ACK) || flush_messages == Some(1),
+            flush_on_ack: typed.flushes_on_ack(),
             is_delete_protected: typed.flag(topic_keys::DELETE_PROTECTION),
             cleanup,
             needs_keys: cleanup.compact,
@@ -415,11 +418,11 @@ impl Typed<'_> {
         value.or_else(default).unwrap_or(0)
     }
 
-    fn number(&self, entry: &TopicKey) -> u32 {
+    pub(super) fn number(&self, entry: &TopicKey) -> u32 {
         u32::try_from(self.long(entry)).unwrap_or(0)
     }
 
-    fn millis(&self, entry: &TopicKey) -> Duration {
+    pub(super) fn millis(&self, entry: &TopicKey) -> Duration {
         Duration::from_millis(u64::try_from(self.long(entry)).unwrap_or(0))
     }
 
@@ -435,6 +438,10 @@ impl Typed<'_> {
 
     pub(super) fn flag(&self, entry: &TopicKey) -> bool {
         self.text(entry) == "true"
+    }
+
+    pub(super) fn flushes_on_ack(&self) -> bool {
+        self.flag(topic_keys::FLUSH_ON_ACK) || self.limit(topic_keys::FLUSH_MESSAGES) == Some(1)
     }
 
     pub(super) fn cleanup(&self) -> Cleanup {

@@ -582,6 +582,15 @@ pub enum CreatePartitionsError {
         /// The topic.
         topic: String,
     },
+    /// The topic has `schedule.replace`.
+    #[error(
+        "The schedule {topic} cannot get more partitions, because a cancellation would then miss the partition of its record. \
+         Its target can grow without it."
+    )]
+    ReplacingSchedule {
+        /// The topic.
+        topic: String,
+    },
     /// The manual replica assignment is invalid.
     #[error(transparent)]
     Assignment(#[from] AssignmentError),

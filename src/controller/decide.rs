@@ -32,6 +32,7 @@ mod producer_ids;
 mod reassignments;
 pub(crate) mod recovery;
 mod remote;
+mod schedules;
 mod schemas;
 mod security;
 pub(crate) mod spread;
@@ -58,6 +59,7 @@ use crate::command::{Command, Outcome};
 pub use draw::Draw;
 pub use features::update as update_features;
 pub use kept::expired as expired_deletions;
+pub use schedules::pause_for_restore;
 pub(crate) use spread::{check_leaving, spreads_replicas};
 pub use topics::check_name;
 

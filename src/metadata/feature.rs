@@ -164,6 +164,9 @@ features! {
     PromptHeartbeats: 29, "finding the last leader after a stop without a controller", blocked by [], loses [];
     /// A member of the group `/a/b` also has the group `/a/*`.
     Subgroups: 29, "ACLs for subgroups", blocked by [SubgroupDenies], loses [];
+    /// A topic can be a schedule, whose leaders deliver its records to another topic when they are
+    /// due.
+    Schedules: 29, "schedules", blocked by [Schedules], loses [];
 }
 
 /// A way in which a cluster depends on a feature. If several usages block a downgrade, the one
@@ -240,6 +243,9 @@ pub enum Usage {
     /// An ACL denies something to subgroups, such as `Group:/a/*`. After a downgrade, it would stop
     /// nobody.
     SubgroupDenies,
+    /// A schedule exists, or has been deleted but can still be restored. Older releases would not
+    /// deliver its records, and their retention would delete them.
+    Schedules,
 }
 
 impl Feature {
@@ -366,6 +372,7 @@ mod tests {
             (Feature::LostDirectories, 29),
             (Feature::PromptHeartbeats, 29),
             (Feature::Subgroups, 29),
+            (Feature::Schedules, 29),
         ];
         let levels: Vec<_> = Feature::ALL.iter().map(|it| (*it, it.level())).collect();
         assert_eq!(levels, released);

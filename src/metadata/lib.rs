@@ -27,6 +27,7 @@ pub mod quota;
 pub mod ranking;
 pub mod record;
 pub mod remote;
+pub mod schedules;
 pub mod schemas;
 pub mod snapshot;
 #[cfg(any(test, feature = "testing"))]

@@ -123,7 +123,7 @@ pub(super) async fn create(
     let partitions = partitions_of(&metadata, &wanted);
     sync.source.check_readable(&wanted).await?;
     sync.source.offsets(&partitions, At::Latest).await.1?;
-    let described = sync.source.settings(&wanted).await?;
+    let described = sync.describe_topics(&wanted).await?;
     let access = sync.read_access(&mirror.options).await?;
     let rights = sync.read_rights(access).await?;
     let groups = sync.read_groups(false).await?;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow, ensure};
 use ottla_config::pattern::Pattern;
-use ottla_metadata::is_internal;
 use ottla_metadata::mirror::MirrorOptions;
+use ottla_metadata::{is_internal, schedules};
 use ottla_platform::collect::CollectTree as _;
 
 const PATTERNS_MAX: usize = 100;
@@ -115,8 +115,9 @@ impl Selection {
             && !matches(&self.excluded, name)
     }
 
+    /// The progress of schedule topics belongs to those topics, whichever groups are chosen.
     pub(super) fn has_group(&self, name: &str) -> bool {
-        self.groups.is_empty() || matches(&self.groups, name)
+        self.groups.is_empty() || name == schedules::GROUP || matches(&self.groups, name)
     }
 }
 

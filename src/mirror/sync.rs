@@ -9,6 +9,7 @@ pub(crate) mod defaults;
 pub(crate) mod differences;
 pub(crate) mod group_settings;
 pub(crate) mod groups;
+pub(crate) mod schedules;
 pub(crate) mod schemas;
 pub(crate) mod settings;
 pub(crate) mod topics;
@@ -407,9 +408,10 @@ impl<'a> Syncer<'a> {
             metadata,
         );
         wanted.retain(|name| is_chosen(chosen, name));
-        let described = self.source.settings(&wanted).await?;
+        let mut described = self.describe_topics(&wanted).await?;
         self.confirm_origin().await?;
         let image = self.local.image();
+        schedules::refuse_conflicts(&mut described, &image, self.name);
         let changes = self.comparison(&image, metadata).changes(
             &described,
             &Plan::default(),
@@ -437,6 +439,16 @@ impl<'a> Syncer<'a> {
             }
         }
         Ok(())
+    }
+
+    /// The settings of the source's topics, or the reasons why the topics are not copied.
+    pub(super) async fn describe_topics(
+        &mut self,
+        names: &[String],
+    ) -> Result<settings::Described> {
+        let mut described = self.source.settings(names).await?;
+        schedules::refuse_incomplete(&mut described, &self.selection, self.copies_groups);
+        Ok(described)
     }
 
     pub(super) fn comparison<'c>(
@@ -600,6 +612,10 @@ impl<'a> Syncer<'a> {
         )
         .await
         .map_err(explained)?;
+        if !groups.has_schedules() {
+            let problem = schedules::missing_progress(&self.local.image(), self.name);
+            self.status.problems.extend(problem);
+        }
         if !self.source.lists_all_groups().await? {
             ensure!(
                 !groups.is_empty(),

@@ -30,6 +30,7 @@ mod recorder;
 mod remote;
 mod replication;
 mod requests;
+mod schedules;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -246,6 +247,7 @@ impl Monitor {
         logs::of_directories(page, broker);
         damage::of_node(page, broker, self.started);
         mirrors::of_node(page, &self.mirror_reports.load());
+        schedules::of_node(page, broker);
         if let Some(status) = self.remote_status.load_full() {
             remote::of_node(page, &status, broker, self.started);
         }

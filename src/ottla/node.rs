@@ -603,8 +603,12 @@ impl Node {
         );
         let tiering =
             ottla_tiering::Service::new(&broker, monitor.roster(), monitor.remote_status());
-        let data_plane =
-            DataPlane::start(&broker, &counters.cleaner, &disks.storage, mirrors, tiering);
+        let on_demand = background::OnDemand {
+            mirrors,
+            tiering,
+            deliveries: ottla_delivery::Deliveries::new(&broker, &monitor.roster()),
+        };
+        let data_plane = DataPlane::start(&broker, &counters.cleaner, &disks.storage, on_demand);
         let data_plane = match data_plane {
             Ok(data_plane) => data_plane,
             Err(error) => {
@@ -703,6 +707,10 @@ impl Node {
         self.http
             .iter()
             .for_each(http::HttpListenerState::finish_requests);
+        // Storing the progress of schedule topics may need this node's coordinators.
+        let broker = self.broker.clone();
+        self.quorum
+            .block_on_with_timeout(timeout, async move { broker.schedules.finish().await });
         self.request_controlled_shutdown(timeout);
         self.quorum.transfer_leadership(timeout);
     }

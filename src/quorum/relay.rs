@@ -63,15 +63,29 @@ pub fn node_client(
     carriers: &Carriers,
     timeout: Duration,
 ) -> ottla_client::Client {
+    ottla_client::Client::relayed(Arc::new(for_node(broker, carriers)), timeout)
+}
+
+/// Like [`node_client`], for requests to one broker. `None` if that broker is not registered.
+pub fn node_link(
+    broker: &Arc<Broker>,
+    carriers: &Carriers,
+    to: BrokerId,
+    timeout: Duration,
+) -> Option<ottla_client::Link> {
+    let relay = for_node(broker, carriers);
+    let (host, port) = address_of(&relay, to)?;
+    let client = ottla_client::Client::relayed(Arc::new(relay), timeout);
+    Some(client.own_link(ottla_client::HostPort { host, port }))
+}
+
+fn for_node(broker: &Arc<Broker>, carriers: &Carriers) -> Relay {
     let user = User {
         principal: ottla_security::principal::NODE.into(),
         address: ([0, 0, 0, 0], 0).into(),
         groups: Groups::NONE,
     };
-    ottla_client::Client::relayed(
-        Arc::new(for_user(broker.clone(), carriers.clone(), user)),
-        timeout,
-    )
+    for_user(broker.clone(), carriers.clone(), user)
 }
 
 /// Creates the relay for one user.

@@ -34,9 +34,9 @@ impl KeyHasher {
 
 /// A record's place in the order of deliveries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Turn {
-    pub(crate) due: WallMillis,
-    pub(crate) offset: Offset,
+pub struct Turn {
+    pub due: WallMillis,
+    pub offset: Offset,
 }
 
 #[derive(Debug, Default)]
@@ -98,6 +98,31 @@ impl Index {
     pub(crate) fn take(&mut self, due_by: WallMillis) -> Option<Turn> {
         self.next_due().filter(|due| *due <= due_by)?;
         self.by_turn.pop().map(|Reverse(turn)| turn)
+    }
+
+    /// The first `count` waiting records, among those in the index and those that were `taken`.
+    pub(crate) fn earliest<'t>(
+        &'t self,
+        taken: impl Iterator<Item = &'t Turn>,
+        count: usize,
+        key: Option<KeyHash>,
+    ) -> Vec<Turn> {
+        let only = key.map(|key| self.by_key.get(&key).copied());
+        if only == Some(None) {
+            return Vec::new();
+        }
+        let mut found = BinaryHeap::new();
+        for turn in taken.chain(self.by_turn.iter().map(|it| &it.0)) {
+            let is_early = found.len() < count || found.peek().is_some_and(|last| turn < last);
+            let is_wanted = only.is_none_or(|offset| offset == Some(turn.offset));
+            if is_early && is_wanted && self.waiting.contains(turn.offset) {
+                found.push(*turn);
+            }
+            if found.len() > count {
+                found.pop();
+            }
+        }
+        found.into_sorted_vec()
     }
 
     pub(crate) fn put_back(&mut self, turns: impl IntoIterator<Item = Turn>) {
@@ -174,6 +199,10 @@ mod tests {
             std::iter::from_fn(|| index.take(WallMillis::from_millis(20))).collect();
         assert_eq!(taken, [turn(10, 200), turn(20, 64), turn(20, 201)]);
         assert_eq!(index.len(), 4, "a record that is taken still waits");
+        assert_eq!(index.earliest(taken.iter(), 2, None), taken[..2]);
+        for (wanted, found) in [(63, &[turn(30, 63)][..]), (202, &[]), (7, &[])] {
+            assert_eq!(index.earliest(taken.iter(), 2, Some(key(wanted))), found);
+        }
         index.finish(turn(30, 63).offset);
         assert_eq!(index.lowest_offset(), Some(turn(20, 64).offset));
         assert_eq!(index.next_due(), None);

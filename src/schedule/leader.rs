@@ -98,11 +98,11 @@ pub enum Event {
 pub enum Effect {
     /// Fetch the stored progress.
     Load,
-    /// Have the other in-sync replicas confirm the leader epoch. Only answers to new requests count.
-    /// A leader that is the only one has to ask the controller.
+    /// Make sure that no other broker had become the leader by now, by asking the replicas that
+    /// could have, or the controller. Only answers to new requests count.
     Confirm,
     /// Copy these records to the target in this order, with `acks=all`.
-    Deliver(Vec<Offset>),
+    Deliver(Vec<Turn>),
     /// Commit this with the leader epoch.
     Commit(Progress),
     /// Delete the records below this offset.
@@ -206,12 +206,37 @@ impl Leader {
         self.wake
     }
 
+    /// The record at which the last delivery has failed, and which [`Event::Skip`] gives up.
+    pub fn refused(&self) -> Option<Offset> {
+        self.failure.map(|it| it.turn.offset)
+    }
+
+    /// How many of the records that were read still wait.
+    pub const fn waiting_count(&self) -> usize {
+        self.index.len()
+    }
+
+    /// The earliest due time among the waiting records.
+    pub fn next_due(&mut self) -> Option<WallMillis> {
+        let round = self.round.iter();
+        let taken = round.flat_map(|it| it.in_flight.first().into_iter().chain(it.later.first()));
+        taken.map(|it| it.due).chain(self.index.next_due()).min()
+    }
+
+    /// The first `count` waiting records, or the one with this key. It takes time in proportion to
+    /// the index.
+    pub fn waiting_records(&self, count: usize, key: Option<KeyHash>) -> Vec<Turn> {
+        let round = self.round.iter();
+        let taken = round.flat_map(|it| it.in_flight.iter().chain(&it.later));
+        self.index.earliest(taken, count, key)
+    }
+
     pub fn obstacle(&self, log: LogEnds) -> Option<Obstacle> {
         match &self.round {
             Some(round) if log.high_watermark < round.goal.below => Some(Obstacle::Replication),
             Some(round) if log.last_stable < round.goal.below => Some(Obstacle::Transaction),
             Some(round) if !round.is_confirmed => Some(Obstacle::Unconfirmed),
-            _ => self.failure.map(|it| Obstacle::Target(it.turn.offset)),
+            _ => self.refused().map(Obstacle::Target),
         }
     }
 
@@ -413,9 +438,7 @@ impl Leader {
             self.progress.add(round.goal);
             self.end_round();
         } else {
-            effects.push(Effect::Deliver(
-                round.in_flight.iter().map(|it| it.offset).collect(),
-            ));
+            effects.push(Effect::Deliver(round.in_flight.clone()));
         }
     }
 

@@ -70,6 +70,16 @@ impl Progress {
         format!("{VERSION};{state};{}", steps.join(","))
     }
 
+    /// The metadata of a progress for a copy of the log that ends at `end`. Metadata that this
+    /// release cannot read stay as they are, and stop the leader that loads them.
+    pub fn metadata_up_to(metadata: &str, end: Offset) -> String {
+        let Ok(mut progress) = Self::decode(Offset::ZERO, metadata) else {
+            return metadata.to_owned();
+        };
+        progress.clip(end);
+        progress.metadata()
+    }
+
     /// Forgets everything about the offsets from `end` on, because other records may have them now.
     pub(crate) fn clip(&mut self, end: Offset) {
         self.offset = self.offset.min(end);

@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
+use ottla_storage::batch::Record;
 use ottla_storage::time::WallMillis;
 
-use crate::time::{self, TimeError};
+use crate::time::{self, DELIVER_AT_HEADER, TimeError};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -29,6 +30,19 @@ pub struct Written<'a> {
     pub deliver_at: Option<&'a [u8]>,
 }
 
+impl<'a> Written<'a> {
+    /// If the header is repeated, the last one counts, as with Kafka's other headers.
+    pub fn of(record: &Record<'a>) -> Self {
+        let headers = record.headers.into_iter();
+        let times = headers.filter(|it| it.key == DELIVER_AT_HEADER.as_bytes());
+        Self {
+            key: record.key,
+            has_value: record.value.is_some(),
+            deliver_at: times.last().map(|it| it.value.unwrap_or_default()),
+        }
+    }
+}
+
 /// Why a record is not appended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
@@ -43,6 +57,13 @@ pub enum Refusal {
          time, or raise that setting."
     )]
     TooLate { delay_ms: u64, delay_max_ms: u128 },
+    #[error("The record has no key, and the schedule's target is compacted.")]
+    TargetNeedsKey,
+    #[error(
+        "The record's copy would have up to {bytes} bytes without compression, but the schedule's target \
+         accepts {bytes_max}. Raise the target's max.message.bytes."
+    )]
+    TooLargeForTarget { bytes: usize, bytes_max: usize },
     /// Only this refusal passes by itself, so the client should retry.
     #[error("The leader's clock is in doubt, so it cannot tell when the record is due. Try again.")]
     ClockInDoubt,
@@ -56,6 +77,11 @@ pub enum Refusal {
 pub struct FixedSetting(&'static str);
 
 impl Settings {
+    /// About how much of its leader's memory a waiting record takes.
+    pub const fn index_bytes_per_record(&self) -> u64 {
+        if self.replaces { 56 } else { 20 }
+    }
+
     /// Whether the record only removes the waiting one with its key.
     pub const fn is_cancellation(&self, record: &Written<'_>) -> bool {
         self.replaces && !record.has_value

@@ -2,6 +2,8 @@
 
 use ottla_storage::time::WallMillis;
 
+pub const DELIVER_AT_HEADER: &str = "deliver-at";
+
 /// As milliseconds, a smaller number lies before March 1973. As seconds, it reaches the year 5138.
 const MILLIS_MIN: i64 = 100_000_000_000;
 /// An error quotes at most this many bytes of a header.

@@ -112,6 +112,11 @@ impl Holdings {
         self.account(Client::new(principal, client_id, address))
     }
 
+    /// The account for the waiting records of a schedule topic, whoever has written them.
+    pub fn of_schedule(self: &Arc<Self>, topic: &str) -> Holder {
+        self.account(Client::Schedule(topic.into()))
+    }
+
     /// The account for state that was loaded or replicated, until a client uses it.
     pub fn unknown(self: &Arc<Self>) -> Holder {
         self.account(Client::Unknown)

@@ -20,6 +20,7 @@ pub(super) const LOGGERS: &[&str] = &[
     "ottla::config",
     "ottla::controller",
     "ottla::coordinator",
+    "ottla::delivery",
     "ottla::fetcher",
     "ottla::http",
     "ottla::mirror",

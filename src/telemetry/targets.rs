@@ -25,6 +25,7 @@ pub(super) const CRATES: &[&str] = &[
     "config",
     "controller",
     "coordinator",
+    "delivery",
     "encoding",
     "fetcher",
     "metadata",

@@ -178,6 +178,8 @@ apis! {
         InspectSharePartitions 31021 0..=0 flexible 0,
         CallRegistry 31022 0..=1 flexible 0,
         TakeShareTurn 31023 0..=0 flexible 0,
+        DescribeSchedules 31024 0..=0 flexible 0,
+        SkipScheduledRecord 31025 0..=0 flexible 0,
     }
 }
 

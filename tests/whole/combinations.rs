@@ -70,7 +70,8 @@ impl Table {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/combinations.md");
         let page = fs::read_to_string(path).unwrap();
         let mut listed = BTreeSet::new();
-        for row in page.lines().filter(|it| it.starts_with('|')).skip(2) {
+        let lines = page.lines().skip_while(|it| !it.starts_with('|'));
+        for row in lines.take_while(|it| it.starts_with('|')).skip(2) {
             let combination = row.split('|').nth(1).unwrap().trim();
             let (one, others) = combination.split_once(" + ").unwrap();
             listed.extend(others.split(", ").map(|other| pair(one, other)));
@@ -139,6 +140,7 @@ fn exactly_the_listed_combinations_are_refused() {
     }
     internal_topics(&mut table, &lab);
     group_names(&mut table, &lab);
+    schedules(&mut table, &lab);
     pairs_of_settings(&mut table, &lab);
     defaults(&mut table);
     unfinished_restore(&mut table);
@@ -242,6 +244,9 @@ fn mirrored_topics(table: &mut Table, source: &Lab) {
         &[QUEUES, COPIED, ("backups", "backup now")],
     );
 
+    let schedule = lab.try_run("topic create timers --deliver-to later", "");
+    table.judge("mirroring", "targets of schedules", &schedule);
+
     lab.run(&format!("topic alter later --set {TIERED}"), "");
     source.run(&format!("topic alter later --set {COMPACTED}"), "");
     until_answer(
@@ -297,6 +302,69 @@ fn internal_topics(table: &mut Table, lab: &Lab) {
         let done = lab.try_run(&format!("topic alter {INTERNAL} --set {setting}"), "");
         table.judge("internal topics", feature, &done);
     }
+}
+
+fn schedules(table: &mut Table, lab: &Lab) {
+    const TARGETS: &str = "targets of schedules";
+    let others = [
+        ("retention limits", "limited", "retention.ms=1000"),
+        (
+            "requiring schema ids",
+            "typed",
+            "confluent.value.schema.validation=true",
+        ),
+    ];
+    for (feature, topic, setting) in SETTINGS.into_iter().chain(others) {
+        let create = format!("topic create later-{topic} --deliver-to flushed -c {setting}");
+        table.judge("schedules", feature, &lab.try_run(&create, ""));
+    }
+    for (feature, topic, _) in SETTINGS {
+        table.try_all(
+            lab,
+            feature,
+            topic,
+            &[(TARGETS, "topic create to-{} --deliver-to {}")],
+        );
+    }
+    let keyless = ("records without keys", "produce {}");
+    lab.run("topic create plain", "");
+    lab.run("topic create timers --deliver-to plain", "");
+    table.try_all(lab, "schedules", "timers", &CHANGES);
+    table.try_all(lab, "schedules", "timers", &[QUEUES, keyless]);
+    lab.run(
+        "topic create timeouts --deliver-to plain -c schedule.replace=true",
+        "",
+    );
+    table.try_all(
+        lab,
+        "replacing schedules",
+        "timeouts",
+        &[keyless, CHANGES[3]],
+    );
+    for (feature, topic) in [
+        ("schedules", "timers"),
+        ("internal topics", INTERNAL),
+        ("internal topics", "_schemas"),
+    ] {
+        table.try_all(
+            lab,
+            feature,
+            topic,
+            &[(TARGETS, "topic create nested --deliver-to {}")],
+        );
+    }
+    for line in [
+        "topic alter timers --set flush.on.ack=true",
+        "topic alter flushed --set flush.on.ack=false",
+    ] {
+        table.judge(
+            "flushing a schedule",
+            "a target that does not flush",
+            &lab.try_run(line, ""),
+        );
+    }
+    let inherited = lab.try_run("topic alter unclean --set schedule.target=plain", "");
+    table.judge("schedules", "converting an existing topic", &inherited);
 }
 
 fn group_names(table: &mut Table, lab: &Lab) {

@@ -39,6 +39,7 @@ mod registry;
 mod released;
 mod repair;
 mod restore;
+mod schedules;
 mod secure;
 mod share;
 mod stores;

@@ -142,6 +142,11 @@ groups:
         expr: max by (job, namespace, mirror) (ottla_mirror_late_records) > 0
         labels: {severity: critical}
         annotations: {summary: "The source of mirror {{ $labels.mirror }} has {{ $value }} records that the promoted topics lack"}
+      - alert: OttlaScheduleLate
+        expr: max by (job, namespace, topic) (ottla_schedule_late_seconds) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "The deliveries of schedule {{ $labels.topic }} are {{ $value | humanizeDuration }} late"}
       - alert: OttlaUploadsStalled
         expr: ottla_remote_oldest_waiting_seconds > 60
         for: 15m

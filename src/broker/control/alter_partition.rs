@@ -121,6 +121,20 @@ pub fn stands(image: &MetadataImage, me: BrokerId, proposal: &IsrProposal) -> bo
     })
 }
 
+impl Broker {
+    /// A version of the metadata that includes every change from before this call, or `None` if the
+    /// controller does not answer. The controller confirms its leadership before it answers a request
+    /// without proposals.
+    pub async fn latest_metadata_version(&self) -> Option<ottla_metadata::ImageVersion> {
+        let request = request(self.id, self.epoch()?, &[]);
+        let answered = self.admin.channel().ask(&request, REQUEST_TIMEOUT).await;
+        let answered = answered.ok()?;
+        let version = AlterPartitionRequest::API.served().max;
+        let response = AlterPartitionResponse::decode(&mut Reader::new(&answered.body), version);
+        (response.ok()?.error_code == ErrorCode::None).then_some(answered.version)
+    }
+}
+
 /// Sends a batch of proposals and passes the results to the replicas. Returns `false` if any
 /// proposal must be resent.
 async fn send_proposals(

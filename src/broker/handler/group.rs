@@ -29,7 +29,7 @@ use ottla_security::shortened;
 use ottla_wire::error_code::ErrorCode;
 
 use crate::ToErrorCode;
-use crate::request::authorize::{Operation, Resource, authorize};
+use crate::request::authorize::{Operation, authorize_group};
 use crate::request::context::Context;
 use crate::request::read_only;
 
@@ -94,7 +94,7 @@ pub(super) fn check_access(
     operation: Operation,
     group: &str,
 ) -> Result<(), ErrorCode> {
-    if !authorize(cx, operation, Resource::Group(group)) {
+    if !authorize_group(cx, operation, group) {
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
     read_only::arrival_error(cx, &cx.broker.metadata.load()).map_or(Ok(()), Err)

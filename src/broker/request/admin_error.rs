@@ -51,7 +51,9 @@ impl ToErrorCode for CreatePartitionsError {
         match self {
             Self::Duplicate | Self::Internal { .. } => ErrorCode::InvalidRequest,
             Self::UnknownTopic => ErrorCode::UnknownTopicOrPartition,
-            Self::Unchanged { .. } | Self::Fewer { .. } => ErrorCode::InvalidPartitions,
+            Self::Unchanged { .. } | Self::Fewer { .. } | Self::ReplacingSchedule { .. } => {
+                ErrorCode::InvalidPartitions
+            }
             Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::Placement(_) => ErrorCode::InvalidReplicationFactor,
             Self::TooLarge(_) | Self::TooMany { .. } | Self::Mirrored(_) => {

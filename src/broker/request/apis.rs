@@ -154,6 +154,8 @@ pub(crate) const fn rules(api: ApiKey) -> Rules {
         ApiKey::InspectSharePartitions       => (Broker,     Allowed, Never),
         ApiKey::CallRegistry                 => (Broker,     Allowed, Never),
         ApiKey::TakeShareTurn                => (Broker,     Allowed, Never),
+        ApiKey::DescribeSchedules            => (Broker,     Allowed, Never),
+        ApiKey::SkipScheduledRecord          => (Broker,     Refused, Always(targets::SKIP_SCHEDULED_RECORD)),
     };
     Rules { answered_by, when_read_only, audit }
 }

@@ -8,7 +8,7 @@ use ottla_coordinator::group::request::Sight;
 use super::context::Context;
 use super::partitions::{self, PartitionLookupError, TopicNameOrId};
 pub(crate) use ottla_metadata::acl::Operation;
-use ottla_metadata::{MetadataImage, TopicImage};
+use ottla_metadata::{MetadataImage, TopicImage, schedules};
 use ottla_security::access::Access;
 use ottla_security::authorizer::Caller;
 pub(crate) use ottla_security::authorizer::Resource;
@@ -85,6 +85,14 @@ pub(crate) fn authorize(cx: &Context, operation: Operation, resource: Resource<'
 /// permission would also suffice.
 pub(crate) fn permits(cx: &Context, operation: Operation, resource: Resource<'_>) -> bool {
     judge(cx, operation, resource, Access::permits)
+}
+
+/// Like `authorize` for a group. Clients may only describe the group that holds the progress of
+/// schedule topics, whatever their rights, because a change there would lose or repeat deliveries.
+pub(crate) fn authorize_group(cx: &Context, operation: Operation, group: &str) -> bool {
+    let is_reserved =
+        group == schedules::GROUP && operation != Operation::Describe && !cx.is_internal_request();
+    !is_reserved && authorize(cx, operation, Resource::Group(group))
 }
 
 /// Looks up a topic by name or id, and checks that the principal may perform `operation` on the

@@ -137,7 +137,7 @@ pub struct Learned {
     /// error.
     pub(crate) first_unsent: RefCell<BTreeMap<ReplicaKey, UnconfirmedBatch>>,
     /// For each partition, the first batch that must be sent again because the schema registry was
-    /// unavailable.
+    /// unavailable or the clock was in doubt.
     pub(crate) first_unchecked: RefCell<BTreeMap<ReplicaKey, UnconfirmedBatch>>,
 }
 

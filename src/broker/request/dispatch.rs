@@ -631,6 +631,16 @@ fn dispatch(cx: Context, body: Body) -> Reply {
             share::delete_share_group_offsets::DeleteShareGroupOffsetsRequest
         ),
         ApiKey::TakeShareTurn => handle!(cx, body, share::take_share_turn::TakeShareTurnRequest),
+        ApiKey::DescribeSchedules => handle!(
+            cx,
+            body,
+            topics::describe_schedules::DescribeSchedulesRequest
+        ),
+        ApiKey::SkipScheduledRecord => handle!(
+            cx,
+            body,
+            topics::skip_scheduled_record::SkipScheduledRecordRequest
+        ),
         ApiKey::InspectSharePartitions => handle!(
             cx,
             body,

@@ -32,7 +32,10 @@ pub(crate) fn refusal_reason(cx: &Context) -> Option<ReadOnly> {
 pub(crate) fn refusal_reason_in_image(cx: &Context, image: &MetadataImage) -> Option<ReadOnly> {
     let reason = image.read_only()?;
     let copies_users = image.mirrors().site().user_export.is_some();
-    (!cx.is_internal_request() && refuses_api(&reason, cx.api, copies_users)).then_some(reason)
+    // The records that a node writes, such as the deliveries of schedule topics, would be lost in a
+    // switch like those of clients.
+    let is_exempt = cx.is_internal_request() && cx.api != ApiKey::Produce;
+    (!is_exempt && refuses_api(&reason, cx.api, copies_users)).then_some(reason)
 }
 
 /// Whether a client that the read-only cluster refuses should be able to go on later. The `ottla`

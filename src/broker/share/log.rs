@@ -16,6 +16,7 @@ use ottla_storage::{FileRange, LeaderEpoch, LogView, Offset, ReadError, ReadLimi
 use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 
+use crate::aborted::AbortedBatches;
 use crate::reply::FileSlice;
 use crate::request::context::Context;
 use crate::threads::cold_reads::{self, DiskReadSnapshot};
@@ -280,12 +281,11 @@ fn scan_batch_headers(
     wanted: ReadRequest,
     range: FileRange,
 ) -> Result<FoundBatches, ReadError> {
-    let mut aborted = if wanted.skips_aborted {
-        log.aborted_in(wanted.start_offset(), &range)?
+    let aborted = if wanted.skips_aborted {
+        AbortedBatches::of(log, wanted.start_offset(), &range)?
     } else {
-        Vec::new()
+        AbortedBatches::default()
     };
-    aborted.sort_unstable_by_key(|it| (it.producer_id, it.last_offset));
     let mut batches = Vec::new();
     let mut bounds = vec![0];
     let mut size = 0;
@@ -293,17 +293,8 @@ fn scan_batch_headers(
     let mut sparse = Vec::new();
     let mut sparse_bytes = 0;
     log.walk_headers(&range, &mut |header| {
-        let producer = header.producer_id();
-        let base = header.base_offset();
-        let next_abort = aborted.get(
-            aborted.partition_point(|it| (Some(it.producer_id), it.last_offset) < (producer, base)),
-        );
-        let is_aborted = header.attributes().is_transactional()
-            && next_abort
-                .is_some_and(|it| Some(it.producer_id) == producer && it.first_offset <= base);
-        let is_deliverable =
-            header.record_count() > 0 && !header.attributes().is_control() && !is_aborted;
-        let offsets = base.get()..header.next_offset().get();
+        let is_deliverable = aborted.leave_records_in(header);
+        let offsets = header.base_offset().get()..header.next_offset().get();
         if is_deliverable {
             let record_count = i64::from(header.record_count());
             count += record_count.min(offsets.end - offsets.start.max(wanted.from));

@@ -50,6 +50,16 @@ impl Default for DiskReadPool {
     }
 }
 
+impl crate::Broker {
+    /// Runs a short job that reads a log on a thread that may block on the disk.
+    pub async fn read_from_disk<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        self.disk_reads.run(job).await
+    }
+}
+
 impl DiskReadPool {
     /// Runs `job` on a thread of the pool, and returns the job's result.
     pub(crate) async fn run<T: Send + 'static>(

@@ -18,6 +18,7 @@ pub(super) struct Lines {
     pub(super) parsing: Parsing,
     /// Added to every record.
     pub(super) headers: Vec<Header>,
+    pub(super) at: Option<super::at::At>,
     pub(super) progress: Progress,
     pub(super) unencoded: Unencoded,
     pub(super) placement: Placement,
@@ -51,7 +52,8 @@ impl Source for Lines {
         self.review(&chunk);
         let now = clock::mono();
         let timestamp = clock::wall();
-        let common: Vec<_> = self.headers.iter().map(borrowed).collect();
+        let time = self.at.map(super::at::At::header);
+        let common: Vec<_> = self.headers.iter().chain(&time).map(borrowed).collect();
         for entry in &chunk.decoded.entries {
             let given = match entry {
                 Entry::Record(given) => given,
@@ -67,7 +69,7 @@ impl Source for Lines {
                     continue;
                 }
             };
-            let headers = given.headers.iter().chain(&self.headers);
+            let headers = given.headers.iter().chain(&self.headers).chain(&time);
             let headers: Vec<_> = headers.map(borrowed).collect();
             let record = NewRecord {
                 timestamp: given.timestamp.unwrap_or(timestamp),

@@ -53,6 +53,7 @@ impl<'a> Executor<'a> {
         for step in steps {
             let outcome = match &step.action {
                 Action::SetPassword(_) => self.read_password(&step.id),
+                _ if steps.iter().any(|earlier| creates_target(step, earlier)) => Ok(()),
                 _ => self.send(cluster, step, true).await,
             };
             let Err(error) = outcome else {
@@ -228,16 +229,31 @@ impl<'a> Executor<'a> {
     }
 }
 
+/// Whether `earlier` creates the target of the schedule topic that `step` creates. The cluster cannot
+/// validate such a step in advance.
+fn creates_target(step: &Step, earlier: &Step) -> bool {
+    match (&step.action, &earlier.action, &earlier.id) {
+        (Action::CreateTopic(topic), Action::CreateTopic(_), Id::Topic(name)) => {
+            step.id != earlier.id
+                && ottla_metadata::schedules::target_in(&topic.settings) == Some(name)
+        }
+        _ => false,
+    }
+}
+
 /// Whether the cluster may accept `step` only after `earlier`. For example, the brokers' settings
-/// limit the settings of groups, and enable tiering.
+/// limit the settings of groups and enable tiering, and a schedule topic needs a target that is as
+/// durable as itself.
 fn depends_on(step: &Step, earlier: &Step) -> bool {
     let edits = |it: &Step, start: &str| it.edits.iter().any(|edit| edit.key.starts_with(start));
     match (&step.id, &earlier.id) {
         (Id::Group(_), Id::Settings) => edits(earlier, "group.") || edits(earlier, "errors."),
         (Id::Topic(_), Id::Settings) => edits(step, TIERING),
+        (Id::Topic(_), Id::Topic(_)) if step.id != earlier.id => {
+            edits(step, "flush.") && edits(earlier, "flush.")
+        }
         (Id::Topic(_), Id::Topic(_)) => {
-            step.id == earlier.id
-                && matches!(step.action, Action::SetReplicationFactor(_))
+            matches!(step.action, Action::SetReplicationFactor(_))
                 && edits(earlier, topic::MIN_INSYNC_REPLICAS)
         }
         _ => false,

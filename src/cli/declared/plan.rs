@@ -17,6 +17,7 @@ use ottla_config::keys::topic_keys;
 use ottla_config::share::{DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS};
 use ottla_metadata::credential::ScramHash;
 use ottla_metadata::mirror::DELETE_PROTECTION;
+use ottla_metadata::schedules;
 use ottla_platform::collect::CollectTree as _;
 use ottla_platform::shell::shell_word;
 use serde::Serialize;
@@ -169,7 +170,10 @@ pub(super) fn plan(files: &Declared, cluster: &Observed) -> Plan {
     planner.add_acls();
     planner.pin_inherited_values();
     planner.configure(&Id::Settings, &found.settings, &wanted.settings);
-    for (name, topic) in &wanted.topics {
+    // A schedule topic needs its target, and the target's new settings and partitions.
+    let mut topics: Vec<_> = wanted.topics.iter().collect();
+    topics.sort_by_key(|(_, topic)| schedules::target_in(&topic.settings).is_some());
+    for (name, topic) in topics {
         let topic = planner.with_room_for_letters(name, topic.clone());
         planner.topic(&Id::Topic(name.clone()), found.topics.get(name), &topic);
     }
@@ -256,6 +260,18 @@ impl Planner<'_> {
                     id,
                     "flush.on.ack returns to its default, so records may be acknowledged before they are on disk: to keep it, \
                      declare flush.on.ack = true",
+                );
+            }
+            if edit.key == schedules::TARGET
+                && schedules::target_in(from) != schedules::target_in(to)
+            {
+                self.refuse(id, "schedule.target can be given only when a topic is created: keep its value, or use a new topic");
+            }
+            if edit.key == schedules::PAUSED && edit.from.as_deref() == Some("true") {
+                self.warn(
+                    id,
+                    "this resumes the schedule, which delivers its overdue records at once: to keep it paused, declare \
+                     schedule.paused = true",
                 );
             }
             let fallback = inherited.and_then(|it| it.get(&edit.key));

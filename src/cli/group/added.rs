@@ -70,6 +70,8 @@ async fn of_broker(client: &Client, broker: i32) -> Result<Vec<Found>, ClientErr
     answer.check(response.error_code)?;
     let mut groups = response.groups;
     groups.retain(|one| matches!(&*one.protocol_type, "" | "consumer"));
+    // The leaders of a schedule topic start its new partitions themselves.
+    groups.retain(|one| one.group_id != ottla_metadata::schedules::GROUP);
     let names: Vec<String> = groups.iter().map(|one| one.group_id.to_string()).collect();
     let mut committed = link.committed(&names).await?;
     let found = groups.iter().zip(names).map(|(one, group)| {

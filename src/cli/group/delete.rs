@@ -88,6 +88,9 @@ pub(super) async fn run(options: Options) -> Result<()> {
     } else {
         (options.groups, Vec::new())
     };
+    groups
+        .iter()
+        .try_for_each(|it| super::check_not_reserved(it))?;
     let of_queues = (!queues.is_empty()).then(|| listed(&queues));
     if let Some(queues) = &of_queues {
         say(&format!(

@@ -67,6 +67,7 @@ impl Report for Deleted {
 }
 
 pub(super) async fn run(options: Options) -> Result<()> {
+    super::check_not_reserved(&options.group)?;
     let mut client = options.reporting.connect.client()?;
     let group = &options.group;
     let found = inspect(&mut client, group).await;

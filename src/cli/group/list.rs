@@ -42,7 +42,7 @@ pub(crate) struct Options {
     #[arg(long = "type", value_name = "TYPE,...", value_delimiter = ',', value_parser = group_type)]
     types: Vec<&'static str>,
     /// Include the groups named QUEUE.redrive, which only record the dead letters that were sent
-    /// back
+    /// back, and ottla.schedule, which holds the progress of the schedules
     #[arg(long)]
     internal: bool,
     #[command(flatten)]
@@ -82,8 +82,9 @@ struct Listed {
 }
 
 impl Listed {
-    fn is_bookmark(&self) -> bool {
-        share::is_bookmark(&self.group, &self.group_type, &self.state)
+    fn is_internal(&self) -> bool {
+        self.group == ottla_metadata::schedules::GROUP
+            || share::is_bookmark(&self.group, &self.group_type, &self.state)
     }
 }
 
@@ -125,7 +126,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
     groups.retain(|one| {
         is_wanted(&options.state, &one.state) && is_wanted(&options.types, &one.group_type)
     });
-    groups.retain(|one| options.internal || !one.is_bookmark());
+    groups.retain(|one| options.internal || !one.is_internal());
     groups.sort_by(|a, b| a.group.cmp(&b.group));
     let mut by_coordinator = BTreeMap::<_, Vec<_>>::new();
     for one in groups.iter().filter(|one| one.group_type != share::TYPE) {
@@ -162,7 +163,7 @@ async fn complete(client: &mut Client) -> Result<Vec<Listed>> {
         "a coordinator does not answer"
     );
     let mut groups = listing.entries;
-    groups.retain(|it| !it.is_bookmark());
+    groups.retain(|it| !it.is_internal());
     Ok(groups)
 }
 
@@ -172,7 +173,7 @@ pub(crate) async fn queues(client: &mut Client) -> Result<Listing<String>> {
         async |client: &Client, broker: i32| of_broker(client, broker, &[], &[share::TYPE]).await;
     let listing = coordinators::list(client, GROUP_TOPIC, query).await?;
     let groups = listing.entries.into_iter();
-    let queues = groups.filter(|one| one.group_type == share::TYPE && !one.is_bookmark());
+    let queues = groups.filter(|one| one.group_type == share::TYPE && !one.is_internal());
     let mut entries: Vec<_> = queues.map(|one| one.group).collect();
     entries.sort();
     Ok(Listing {
@@ -238,7 +239,7 @@ pub(crate) async fn ahead_of_logs(client: &mut Client) -> Result<Survey> {
     let query = async |client: &Client, broker: i32| of_broker(client, broker, &[], &[]).await;
     let listing = coordinators::list(client, GROUP_TOPIC, query).await?;
     let mut groups = listing.entries;
-    groups.retain(|it| !it.is_bookmark() && it.group_type != share::TYPE);
+    groups.retain(|it| !it.is_internal() && it.group_type != share::TYPE);
     let mut offsets = offsets_of(client, &groups).await?;
     let mut positions = BTreeMap::new();
     let mut gap = None;

@@ -8,7 +8,6 @@
 
 mod bookmark;
 mod letter;
-mod logs;
 mod readers;
 mod report;
 
@@ -30,8 +29,8 @@ use ottla_platform::shell::command_for;
 
 use self::bookmark::Bookmark;
 use self::letter::Letter;
-use self::logs::{Logs, Place, Record};
 use self::report::Redriven;
+use crate::queries::logs::{self, Logs, Place, Record};
 
 /// The bookmark is saved after this many letters. A run that is killed repeats at most this many.
 const LETTERS_PER_SAVE: usize = 100;

@@ -125,6 +125,7 @@ impl Report for Reset {
 type Partitions = Vec<(String, i32)>;
 
 pub(super) async fn run(options: Options) -> Result<()> {
+    super::check_not_reserved(&options.group)?;
     let mut client = options.reporting.connect.client()?;
     let goal = options.goal.goal()?;
     let target = check_group(&mut client, &options.group, options.queue).await?;

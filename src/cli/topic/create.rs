@@ -1,10 +1,11 @@
 //! `ottla topic create`.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use ottla_cli_base::value::KeyValue;
 use ottla_cli_base::{Reporting, configs, say};
 use ottla_client::{Client, Topics, message, told};
 use ottla_config::keys::topic_keys;
+use ottla_metadata::schedules;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::create_topics::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
@@ -33,6 +34,10 @@ pub(crate) struct Options {
         value_name = "KEY=VALUE"
     )]
     config: Vec<KeyValue>,
+    /// Create a schedule, whose records are copied to this topic when they are due; it gets that
+    /// topic's number of partitions by default
+    #[arg(long, value_name = "TOPIC", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    deliver_to: Option<String>,
     /// Do not fail if a topic already exists; leave it as it is, and warn if it differs
     #[arg(long)]
     if_not_exists: bool,
@@ -44,7 +49,15 @@ pub(crate) struct Options {
     reporting: Reporting,
 }
 
-pub(super) async fn run(options: Options) -> Result<()> {
+pub(super) async fn run(mut options: Options) -> Result<()> {
+    if let Some(value) = options.deliver_to.take() {
+        let key = schedules::TARGET.to_owned();
+        ensure!(
+            options.config.iter().all(|it| it.key != key),
+            "give either --deliver-to or {key}"
+        );
+        options.config.push(KeyValue { key, value });
+    }
     let mut client = options.reporting.connect.client()?;
     let configs = options.config.iter().map(|setting| CreatableTopicConfig {
         name: setting.key.as_str().into(),

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::{At, Broker, Client, Metadata, Topics};
 use ottla_config::keys::topic_keys;
+use ottla_metadata::schedules;
 use ottla_telemetry::clock;
 use ottla_telemetry::listing::listed;
 use ottla_wire::error_code::ErrorCode;
@@ -122,15 +123,25 @@ async fn affected(
     let parts = describers
         .iter()
         .flat_map(|broker| names.chunks(TOPICS_PER_REQUEST).map(move |it| (broker, it)));
+    let mut keys = KEYS.map(|it| it.key.name).to_vec();
+    keys.push(schedules::TARGET);
     for (broker, names) in parts {
         let request = DescribeConfigsRequest {
             include_synonyms: true,
-            ..configs::request_for(Kind::Topic, names, &KEYS.map(|it| it.key.name))
+            ..configs::request_for(Kind::Topic, names, &keys)
         };
         let answer = broker.clone().call_any(&request).await.ok()?;
         for topic in answer.decode().ok()?.results {
             if topic.error_code.is_error() {
                 affected.is_incomplete |= topic.error_code != ErrorCode::UnknownTopicOrPartition;
+                continue;
+            }
+            // No retention applies to a schedule topic.
+            let target = topic.configs.iter().find(|it| it.name == schedules::TARGET);
+            if target
+                .and_then(|it| it.value.as_deref())
+                .is_some_and(|it| !it.is_empty())
+            {
                 continue;
             }
             for limit in layers(&topic.configs).stricter_limits(level, edits, of_cluster) {

@@ -4,9 +4,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use ottla_cli_base::Reporting;
 use ottla_cli_base::dry_run::DryRun;
 use ottla_cli_base::output::{Report, print};
+use ottla_cli_base::{Reporting, say, schedules};
 use ottla_client::{Client, Topics, printable, told};
 use ottla_platform::shell::command_for;
 use ottla_wire::messages::metadata::{MetadataRequest, MetadataRequestTopic};
@@ -84,6 +84,13 @@ pub(super) async fn run(options: Options) -> Result<()> {
         }
     })
     .await;
+    let schedule = schedules::among(&mut client, Some(std::slice::from_ref(name))).await;
+    if schedule.is_ok_and(|it| !it.is_empty()) {
+        say(&format!(
+            "note: the schedule is paused; `{}` delivers all that has become due",
+            command_for("schedule resume", name, "")
+        ));
+    }
     let restored = Restored {
         topic: name.clone(),
         topic_id: kept.topic_id,

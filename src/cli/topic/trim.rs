@@ -163,6 +163,16 @@ async fn plan(client: &mut Client, options: &Options) -> Result<Vec<Cut>> {
             options.topic
         );
     }
+    if !ottla_cli_base::schedules::among(client, Some(names))
+        .await?
+        .is_empty()
+    {
+        bail!(
+            "{} is a schedule, which deletes its delivered records by itself and cannot be trimmed; \
+             `ottla schedule cancel` removes a waiting record",
+            options.topic
+        );
+    }
     // The leaders check the policy too, so the user need not be allowed to read it.
     let policies = configs::readable(client, Kind::Topic, names, &["cleanup.policy"]).await?;
     if policies.values.iter().any(|(_, it)| !it.contains("delete")) {

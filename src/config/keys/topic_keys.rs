@@ -6,7 +6,7 @@
 //!   takes precedence.
 //! - `internal.segment.bytes` is left out on purpose, because it exists for Kafka's own tests.
 
-use ottla_metadata::{remote, schemas};
+use ottla_metadata::{remote, schedules, schemas};
 
 use crate::keys::declare::{key, keys};
 use crate::keys::key::{ConfigKey, Kind, Update, Valid};
@@ -252,6 +252,28 @@ keys! {
             in_minutes(broker_keys::LOG_RETENTION_MINUTES),
             in_hours(broker_keys::LOG_RETENTION_HOURS),
         ]);
+    pub(crate) SCHEDULE_DELAY_MAX_MS = key("schedule.delay.max.ms", Kind::Long).default("2592000000").valid(Valid::AtLeast(0))
+        .unknown_to_kafka()
+        .doc("A schedule refuses a record whose header deliver-at lies further ahead than this.")
+        .for_topics(&[]);
+    pub(crate) SCHEDULE_DELAY_MS = key("schedule.delay.ms", Kind::Long).default("0").valid(Valid::AtLeast(0))
+        .unknown_to_kafka()
+        .doc("How long a schedule keeps a record that has no header deliver-at. It is fixed when the topic is created.")
+        .for_topics(&[]);
+    pub(crate) SCHEDULE_PAUSED = key(schedules::PAUSED, Kind::Boolean).default("false")
+        .unknown_to_kafka()
+        .doc("Stops the deliveries of a schedule. It still accepts records.")
+        .for_topics(&[]);
+    pub(crate) SCHEDULE_REPLACE = key("schedule.replace", Kind::Boolean).default("false")
+        .unknown_to_kafka()
+        .doc("Whether a record of a schedule replaces the waiting one with its key in its partition. A null value then cancels \
+              that record. It is fixed when the topic is created.")
+        .for_topics(&[]);
+    pub(crate) SCHEDULE_TARGET = key(schedules::TARGET, Kind::String).default("")
+        .unknown_to_kafka()
+        .doc("Makes the topic a schedule, whose records are copied to the topic with this name when they are due. It is fixed \
+              when the topic is created.")
+        .for_topics(&[]);
     pub(crate) SCHEMA_REGISTRY_MANAGED = key(schemas::MANAGED, Kind::Boolean).default("false")
         .unknown_to_kafka()
         .doc("On the topic _schemas, whether ottla's schema registry is its only writer. It has no effect on other topics.")

@@ -264,4 +264,9 @@ pub enum FeatureErrorKind {
          shows the ACLs."
     )]
     DeniesSubgroups,
+    #[error(
+        "Older releases would not deliver the records of a schedule: delete the schedules, and purge them with `ottla topic purge`. \
+         `ottla schedule list` and `ottla topic deleted` show them."
+    )]
+    HasSchedules,
 }

@@ -20,7 +20,7 @@ use ottla_config::security::{acl_groups, tls};
 use ottla_config::subscription::SubscriptionError;
 use ottla_config::{
     DELETED_TOPIC_RETENTION, Layers, LiveConfig, REMOTE_STORAGE_URL, Tiering, TopicConfig,
-    TopicConfigError, agreement, healing, http_produce, registry, share, subscription,
+    TopicConfigError, agreement, healing, http_produce, registry, schedule, share, subscription,
 };
 use ottla_metadata::feature::Feature;
 use ottla_metadata::image::{
@@ -42,7 +42,7 @@ use crate::decide::brokers::update_matching_partitions;
 use crate::decide::partitions::LeaderEligibility;
 use crate::decide::spread::BALANCE_ENABLE_KEY;
 use crate::decide::topics::check_name;
-use crate::decide::{Decision, Settings, check_leaving, throttles};
+use crate::decide::{Decision, Settings, check_leaving, schedules, throttles};
 
 /// The maximum length of a config value in bytes, as in Kafka.
 const VALUE_SIZE_MAX: usize = 32_767;
@@ -281,6 +281,7 @@ fn alter_resource_configs(
     }
     if FLUSH_KEYS.iter().any(|key| old.get(*key) != new.get(*key)) {
         check_no_election_trusts_unsynced_logs(settings, image, &resource, &facts)?;
+        schedules::check_targets_stay_durable(settings, image, earlier, &facts)?;
     }
     Ok(facts)
 }
@@ -622,6 +623,8 @@ pub(super) fn validated_topic_configs(
     if new.contains_key(BACKUP_EXCLUDE) && !image.supports(Feature::Stamps) {
         return Err(TopicConfigError::ExclusionLevel);
     }
+    let exists = image.topics().by_name(name).is_some();
+    schedule::check(image, name, exists.then_some(old), &mut new)?;
     super::schemas::enforce_schema_rules(image, name, &mut new)?;
     if super::schemas::is_dead_letter_topic_with_validation(&new)
         && !super::schemas::is_dead_letter_topic_with_validation(old)

@@ -25,7 +25,7 @@ use ottla_storage::time::WallMillis;
 use crate::command::{AlterKeptTopics, DeletedTopic, KeptTopicError, OperationTooLarge};
 use crate::decide::partitions::PartitionUpdate;
 use crate::decide::topics::check_new_topic_name;
-use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings};
+use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings, schedules};
 
 /// After a topic is restored, the metadata keeps the record of its deletion, because transactions
 /// that were open at the deletion may not have ended yet. The record is kept for this long past the
@@ -214,7 +214,7 @@ fn restore_topic(
     let found = deletion.and_then(|deletion| Some((deletion, deletion.topic.as_ref()?)));
     let (deletion, kept) = found.ok_or(KeptTopicError::NotKept)?;
     check_new_topic_name(image, name).map_err(KeptTopicError::Name)?;
-    if is_internal(name) {
+    if is_internal(name) || (name == schemas::TOPIC && image.schedule_target(id).is_some()) {
         return Err(KeptTopicError::Internal(name.to_owned()));
     }
     let max = settings.operation_records_max;
@@ -245,6 +245,7 @@ fn restore_topic(
             records.push(Record::of_mirrored_topic(id, &renamed));
         }
     }
+    records.extend(schedules::pause_for_restore(image, id));
     let mut restored = image.clone();
     // Ignoring an error is safe: the controller checks again that the records apply before it
     // commits them.

@@ -4,8 +4,8 @@
 //! topics whose names collide. A new topic and all its partitions are written atomically, in one
 //! entry of the quorum's log.
 
-use ottla_config::Overrides;
 use ottla_config::keys::topic_keys;
+use ottla_config::{Overrides, schedule};
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
 use ottla_metadata::image::{Assignments, ConfigResource, TopicImage, Vacancy};
 use ottla_metadata::record::{PartitionState, Record};
@@ -19,7 +19,7 @@ use crate::command::{
     count_occurrences,
 };
 use crate::decide::placement::ReplicaPlacer;
-use crate::decide::{Decision, Draw, Settings, configs, kept};
+use crate::decide::{Decision, Draw, Settings, configs, kept, schedules};
 
 const NAME_LENGTH_MAX: usize = 249;
 /// The topic name under which Kafka exposes its quorum's log.
@@ -36,23 +36,32 @@ pub(super) fn create(
     let mut records = Vec::new();
     let mut outcome = Vec::with_capacity(command.topics.len());
     let mut is_too_large = false;
-    for topic in &command.topics {
+    // Schedule topics come last, because the request may also create their targets.
+    let mut in_order: Vec<_> = command.topics.iter().enumerate().collect();
+    in_order.sort_by_key(|(_, topic)| schedules::is_requested(topic));
+    for (position, topic) in in_order {
         let is_duplicate = named.get(&topic.name).is_some_and(|count| *count > 1);
         let budget = settings.operation_records_max.saturating_sub(records.len());
         let result = if is_duplicate {
             Err(CreateTopicError::Duplicate)
+        } else if schedules::is_requested(topic) {
+            schedules::fit_to_target(settings, &so_far, topic)
+                .and_then(|topic| create_topic(settings, &so_far, &topic, budget, draw))
         } else {
             create_topic(settings, &so_far, topic, budget, draw)
         };
-        outcome.push(result.map(|(created, facts)| {
+        is_too_large |= matches!(result, Err(CreateTopicError::TooLarge(_)));
+        let result = result.map(|(created, facts)| {
             // An error would be a bug. It can be ignored here, because the driver applies the same
             // records again and checks the result.
             let _ = so_far.apply_records(&facts);
             records.extend(facts);
             created
-        }));
-        is_too_large |= matches!(outcome.last(), Some(Err(CreateTopicError::TooLarge(_))));
+        });
+        outcome.push((position, result));
     }
+    outcome.sort_by_key(|(position, _)| *position);
+    let mut outcome: Vec<_> = outcome.into_iter().map(|(_, result)| result).collect();
     if is_too_large {
         // If the request needs more than `operation_records_max` metadata records, none of its
         // topics is created.
@@ -166,7 +175,7 @@ pub fn check_name(name: &str) -> Result<(), NameError> {
     }
 }
 
-fn refuse_null_config_values(
+pub(super) fn refuse_null_config_values(
     configs: &[(String, Option<String>)],
 ) -> Result<Overrides, CreateTopicError> {
     let null = configs.iter().filter(|(_, value)| value.is_none());
@@ -525,6 +534,14 @@ pub(super) fn add_partitions_to_topic(
             current,
             total,
         });
+    }
+    let own = image.topic_overrides(topic.id());
+    if own
+        .and_then(schedule::settings)
+        .is_some_and(|it| it.replaces)
+    {
+        let topic = more.topic.clone();
+        return Err(CreatePartitionsError::ReplacingSchedule { topic });
     }
     // Limit the partition count so that the topic can be restored after a deletion. A restore must
     // fit in one operation, and writes one record for the topic and one record for each partition.

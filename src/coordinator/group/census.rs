@@ -110,6 +110,8 @@ impl GroupRankingForLagMetrics {
     /// Updates the group's priority for lag metrics, and the number of groups in each state.
     /// `footprint` is `None` if the group no longer exists.
     pub(crate) fn update(&mut self, id: &GroupId, footprint: Option<&GroupSizeAndState>) {
+        // The progress of a schedule topic stays at its oldest waiting record, which is no lag.
+        let footprint = footprint.filter(|_| id.as_str() != ottla_metadata::schedules::GROUP);
         let new =
             footprint.map(|footprint| (candidate_for_lag_metrics(id, footprint), footprint.state));
         if self.by_id.get(id) == new.as_ref() {

@@ -929,7 +929,9 @@ impl Groups {
             dropped: &self.scan.dropped,
         };
         let noted = commit.offsets.into_iter().map(|new| {
-            if exceeds_utf16_length(&new.metadata, cx.settings.offset_metadata_bytes_max) {
+            if exceeds_utf16_length(&new.metadata, cx.settings.offset_metadata_bytes_max)
+                && id.as_str() != ottla_metadata::schedules::GROUP
+            {
                 return Err(GroupError::OffsetMetadataTooLarge);
             }
             let topic = cx.image.topics().by_name(&new.of.topic).map(|t| t.id());

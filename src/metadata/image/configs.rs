@@ -8,7 +8,7 @@ use crate::image::cow_map::CowMap;
 use crate::image::digest::Digest;
 use crate::image::durability::requires_durability;
 use crate::record::{Record, Resource};
-use crate::{BrokerId, TopicId};
+use crate::{BrokerId, TopicId, schedules};
 
 /// The dynamic configs of one resource, as a map from keys to normalised values.
 pub type Overrides = BTreeMap<String, String>;
@@ -69,6 +69,7 @@ pub struct ConfigsImage {
     by_resource: CowMap<ConfigResource, Arc<Overrides>>,
     /// An index of the topics whose own settings make them wait for the disk.
     durable_topics: CowMap<TopicId, ()>,
+    schedule_topics: CowMap<TopicId, ()>,
     digest: u64,
 }
 
@@ -109,6 +110,10 @@ impl ConfigsImage {
         self.durable_topics.iter().map(|(id, ())| *id)
     }
 
+    pub(crate) fn schedule_topics(&self) -> impl Iterator<Item = TopicId> {
+        self.schedule_topics.iter().map(|(id, ())| *id)
+    }
+
     pub(super) const fn digest(&self) -> u64 {
         self.digest
     }
@@ -132,6 +137,11 @@ impl ConfigsImage {
             } else {
                 self.durable_topics.remove(&id);
             }
+            if schedules::target_in(&values).is_some() {
+                self.schedule_topics.insert(id, ());
+            } else {
+                self.schedule_topics.remove(&id);
+            }
         }
         if values.is_empty() {
             self.by_resource.remove(&resource);
@@ -143,6 +153,7 @@ impl ConfigsImage {
     pub(super) fn remove_resource(&mut self, resource: &ConfigResource) {
         if let ConfigResource::Topic(id) = resource {
             self.durable_topics.remove(id);
+            self.schedule_topics.remove(id);
         }
         let values = self.by_resource.remove(resource);
         for (key, value) in values.iter().flat_map(|values| values.iter()) {

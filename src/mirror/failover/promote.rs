@@ -38,7 +38,7 @@ use crate::source::partitions_of;
 use crate::standby::check_resumable;
 use crate::status::{self, Gathered, Scope};
 use crate::sync::groups::{self, Bounds, Occasion};
-use crate::sync::{Syncer, topics};
+use crate::sync::{Syncer, schedules, topics};
 use verdicts::{Candidate, Motion};
 
 /// Users filter on the name of this logger, so it does not follow the path of the module.
@@ -113,6 +113,11 @@ async fn planned(local: &Local, name: &str, topics: &[String], dry_run: bool) ->
     sync.sync_topics(&metadata, topics).await?;
     sync.check()?;
     let attempt = Attempt::new(local, name, topics)?;
+    schedules::check_promoted_together(&local.image(), name, &attempt.names)?;
+    if !sync.is_standby {
+        let notes = schedules::planned_promotion_notes(&local.image(), name, &attempt.names);
+        sync.status.notes.extend(notes);
+    }
     if dry_run && sync.is_standby {
         return attempt.rehearse(&metadata, sync).await;
     }
@@ -246,6 +251,12 @@ async fn by_force(local: &Local, name: &str, topics: &[String], dry_run: bool) -
                 .to_owned(),
         );
     }
+    status.notes.extend(schedules::forced_promotion_notes(
+        &image,
+        name,
+        &attempt.names,
+        known.sync.offsets_confirmed,
+    ));
 
     let promoted = async {
         let frozen = if dry_run {

@@ -118,6 +118,11 @@ impl Groups {
         self.0.is_empty()
     }
 
+    /// Whether the group with the progress of schedule topics is among these.
+    pub(crate) fn has_schedules(&self) -> bool {
+        self.0.contains_key(ottla_metadata::schedules::GROUP)
+    }
+
     /// Asks the source by name for the local groups that it has not listed. No broker lists a group
     /// while its coordinator moves.
     pub(crate) async fn complete(

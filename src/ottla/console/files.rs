@@ -46,6 +46,7 @@ const FILES: &[(&str, &[u8])] = files! {
     "views/reassign.js"
     "views/record.js"
     "views/register.js"
+    "views/schedules.js"
     "views/schemas.js"
     "views/search.js"
     "views/settings.js"

@@ -95,6 +95,8 @@ struct Admitted<'a> {
     user: User,
     target: Target,
     headers: cloud_event::Headers,
+    /// The topic whose subjects hold the schemas. For a schedule topic, that is its target.
+    subject_stem: String,
     may_register: bool,
 }
 
@@ -185,15 +187,30 @@ impl ProduceRoutes {
             groups: identity.groups,
         };
         authorize(guard, &user, &target.topic)?;
-        let headers = match target.body {
+        let mut headers = match target.body {
             Body::Plain { .. } => cloud_event::record_headers(&request.headers),
             Body::Rest(_) => Vec::new(),
         };
+        let image = broker.metadata.load();
+        let topic = image.topics().by_name(&target.topic);
+        let delivers_to = topic.and_then(|it| image.schedule_target(it.id()));
+        if let Some(time) = &target.deliver_at {
+            if delivers_to.is_none() {
+                let flaw = topic.map_or("does not exist", |_| "is not a schedule");
+                return Err(Code::BadRequest.because(format!(
+                    "Nothing was written, because {} {flaw}: only a topic that was created with --deliver-to takes a time.",
+                    target.topic
+                )));
+            }
+            headers.push((ottla_schedule::DELIVER_AT_HEADER.to_owned(), time.clone()));
+        }
+        let subject_stem = delivers_to.unwrap_or(&target.topic).to_owned();
         Ok(Admitted {
             broker,
             user,
             target,
             headers,
+            subject_stem,
             may_register,
         })
     }
@@ -415,7 +432,7 @@ impl Admitted<'_> {
             principal: self.user.principal.clone(),
             groups: self.user.groups.clone(),
             address: self.user.address.ip(),
-            subject: format!("{}-{side}", self.target.topic),
+            subject: format!("{}-{side}", self.subject_stem),
             format,
             named,
             may_register: self.may_register,
@@ -438,6 +455,10 @@ fn head(request: &Parts) -> Head<'_> {
         has_length: request.headers.contains_key(CONTENT_LENGTH)
             || request.headers.contains_key(TRANSFER_ENCODING),
         fetch_site: header(HeaderName::from_static("sec-fetch-site")),
+        deliver_at: request
+            .headers
+            .get(ottla_schedule::DELIVER_AT_HEADER)
+            .map(AsRef::as_ref),
     }
 }
 

@@ -380,6 +380,12 @@ metrics! {
         BackupLacksSecrets: gauge [] ottla_backup_lacks_secrets
             = "1 if the newest backup leaves out users or passwords, because backup.passphrase is not set.";
     }
+    "Schedules" {
+        ScheduleWaiting: gauge [topic] ottla_schedule_waiting_records
+            = "Records that wait in the partitions of a schedule that this node leads and has read.";
+        ScheduleLate: gauge [topic] ottla_schedule_late_seconds
+            = "How long the most overdue record in those partitions has been due, or has been hidden by an open transaction.";
+    }
     "Mirrors" {
         MirrorBytes: counter [mirror] ottla_mirror_fetched_bytes_total
             = "Bytes that this node has fetched from the mirror's source.";

@@ -4,6 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
+use ottla_delivery::Deliveries;
 use ottla_mirror::Mirrors;
 use ottla_runtime::jobs::{Needs, Runner};
 use ottla_storage::fs::Fs;
@@ -17,6 +18,13 @@ use crate::net::peers::PeerPool;
 /// lowest priority.
 const SCRUBBER_NICENESS: i32 = 19;
 
+/// The jobs that get their threads only once they are needed.
+pub(super) struct OnDemand {
+    pub(super) mirrors: Mirrors,
+    pub(super) tiering: ottla_tiering::Service,
+    pub(super) deliveries: Deliveries,
+}
+
 #[derive(Debug)]
 pub(super) struct BackgroundJobs {
     awaited_jobs: Runner,
@@ -29,8 +37,7 @@ impl BackgroundJobs {
     pub(super) fn start(
         broker: &Arc<Broker>,
         fs: &Arc<dyn Fs>,
-        mirrors: Mirrors,
-        tiering: ottla_tiering::Service,
+        on_demand: OnDemand,
     ) -> io::Result<Self> {
         let problems = broker.problem_list();
         let mut awaited_jobs = Runner::new(problems);
@@ -59,7 +66,7 @@ impl BackgroundJobs {
         })?;
         let own = broker.clone();
         detached_jobs.start("supervisor", Needs::Timers, || {
-            run_supervisor(own, mirrors, tiering)
+            run_supervisor(own, on_demand)
         })?;
         Ok(Self {
             awaited_jobs,
@@ -86,12 +93,13 @@ async fn run_replica_maintenance(broker: Arc<Broker>) {
 }
 
 /// Watches for problems, runs the background work of share groups and the schema registry, and
-/// returns free memory to the system. Starts mirroring and tiering once they are needed.
-async fn run_supervisor(
-    broker: Arc<Broker>,
-    mut mirrors: Mirrors,
-    mut tiering: ottla_tiering::Service,
-) {
+/// returns free memory to the system. Starts the other jobs once they are needed.
+async fn run_supervisor(broker: Arc<Broker>, on_demand: OnDemand) {
+    let OnDemand {
+        mut mirrors,
+        mut tiering,
+        deliveries,
+    } = on_demand;
     let runner = || Runner::new(broker.problem_list());
     let run_mirrors = async {
         mirrors.needed().await;
@@ -105,12 +113,19 @@ async fn run_supervisor(
             .run("tiering", Needs::Sockets, || tiering.run())
             .await;
     };
+    let run_deliveries = async {
+        deliveries.needed().await;
+        runner()
+            .run("delivery", Needs::Sockets, || deliveries.run())
+            .await;
+    };
     tokio::join!(
         broker.clone().watch_problems(),
         broker.clone().attend_share_groups(),
         broker.attend_registry(ottla_mirror::selects),
         super::trimming::run(),
         run_mirrors,
-        run_tiering
+        run_tiering,
+        run_deliveries
     );
 }

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ottla_mirror::Mirrors;
 use ottla_platform::memory::usable_bytes;
 use ottla_runtime::jobs::{Needs, Runner, until_started};
 use ottla_runtime::task;
@@ -22,7 +21,7 @@ use ottla_storage::compact::CleanerCounters;
 use ottla_storage::fs::Fs;
 use tokio::sync::watch;
 
-use super::background::BackgroundJobs;
+use super::background::{BackgroundJobs, OnDemand};
 use super::cleaner::Cleaner;
 use super::{StartError, connection_rules};
 use crate::broker::request::context::ConnectionContext;
@@ -65,15 +64,14 @@ impl DataPlane {
         broker: &Arc<Broker>,
         cleaner_counters: &Arc<CleanerCounters>,
         fs: &Arc<dyn Fs>,
-        mirrors: Mirrors,
-        tiering: ottla_tiering::Service,
+        on_demand: OnDemand,
     ) -> Result<Self, StartError> {
         apply::set_strays_aside(broker.here(), &broker.metadata.image());
         broker.replicas.recover().map_err(StartError::Thread)?;
         broker.coordinators.start().map_err(StartError::Thread)?;
         broker.transactions.start().map_err(StartError::Thread)?;
         let background =
-            BackgroundJobs::start(broker, fs, mirrors, tiering).map_err(StartError::Thread)?;
+            BackgroundJobs::start(broker, fs, on_demand).map_err(StartError::Thread)?;
         let mut settings = broker.live.subscribe();
         let now = settings.borrow_and_update().clone();
         let cleaner = Cleaner::start(broker, &now, cleaner_counters).map_err(StartError::Thread)?;

@@ -15,7 +15,11 @@ fn offset(raw: u64) -> Offset {
 }
 
 fn deliver(offsets: &[u64]) -> Effect {
-    Effect::Deliver(offsets.iter().copied().map(offset).collect())
+    let turn = |raw: &u64| Turn {
+        due: WallMillis::ZERO,
+        offset: offset(*raw),
+    };
+    Effect::Deliver(offsets.iter().map(turn).collect())
 }
 
 fn delivered(offsets: &[u64], has_failed: bool) -> Event {
@@ -84,6 +88,14 @@ impl Partition {
         };
         let mut effects = Vec::new();
         self.leader.handle(now, log, event, &mut effects);
+        // The tests name records by their offsets alone.
+        for effect in &mut effects {
+            if let Effect::Deliver(turns) = effect {
+                for turn in turns {
+                    turn.due = WallMillis::ZERO;
+                }
+            }
+        }
         effects
     }
 

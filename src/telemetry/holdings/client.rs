@@ -17,6 +17,8 @@ pub(super) enum Client {
         stem: Box<str>,
         address: IpAddr,
     },
+    /// All producers of the schedule topic with this name.
+    Schedule(Box<str>),
     /// All clients that have found the ledger full.
     Others,
     /// Stands for state that was loaded or replicated.
@@ -61,6 +63,7 @@ impl Display for Client {
                 write!(f, "the client at {address}")
             }
             Self::Anonymous { stem, address } => write!(f, "client {stem:?} at {address}"),
+            Self::Schedule(topic) => write!(f, "the schedule {topic}"),
             Self::Others => f.write_str("one of very many clients"),
             Self::Unknown => f.write_str("an unknown client (the state was loaded or replicated)"),
         }

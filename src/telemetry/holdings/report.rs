@@ -68,6 +68,9 @@ pub(super) fn cure(kind: Kind) -> &'static str {
              shows some that no application will resume, `ottla group delete` removes them with their offsets"
         }
         Kind::Members | Kind::Sessions => "make the application close its consumers, or restart it",
+        Kind::ScheduledRecords => {
+            "wait for the schedule's deliveries, or cancel records; `ottla schedule list` shows whether they are late"
+        }
         Kind::MetricSeries => {
             "narrow the subscriptions to client metrics, or turn off enable.metrics.push in the application"
         }

@@ -29,11 +29,13 @@ pub enum Kind {
     Sessions,
     /// The series that clients push.
     MetricSeries,
+    /// The records that wait in the index of a schedule topic.
+    ScheduledRecords,
 }
 
 impl Kind {
     /// In the order of the variants.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Connections,
         Self::ProducerIds,
         Self::TransactionalIds,
@@ -41,6 +43,7 @@ impl Kind {
         Self::Members,
         Self::Sessions,
         Self::MetricSeries,
+        Self::ScheduledRecords,
     ];
 
     /// The name in messages.
@@ -53,6 +56,7 @@ impl Kind {
             Self::Members => "group members",
             Self::Sessions => "sessions",
             Self::MetricSeries => "metric series",
+            Self::ScheduledRecords => "waiting records",
         }
     }
 
@@ -66,6 +70,7 @@ impl Kind {
             Self::Members => "members",
             Self::Sessions => "sessions",
             Self::MetricSeries => "metric_series",
+            Self::ScheduledRecords => "scheduled_records",
         }
     }
 
@@ -82,6 +87,7 @@ impl Kind {
         match self {
             Self::ProducerIds => 500_000,
             Self::MetricSeries => 50_000,
+            Self::ScheduledRecords => u64::MAX,
             _ => 10_000,
         }
     }

@@ -406,6 +406,14 @@ codes! {
         MoveFallsBehind "move-falls-behind"
             "raise the throttle with `ottla reassign throttle`, and check the network and the disks of the broker and its \
              leaders; otherwise slow the producers, or end the move with `ottla reassign cancel`";
+        /// A schedule delivers nothing in some partitions, because its target is missing or refuses a
+        /// record, or because a record cannot be read. No record is lost.
+        ScheduleBlocked "schedule-blocked"
+            "make the target accept the record, or give the record up with `ottla schedule skip`";
+        /// Records of a schedule have been due for more than a minute, or have been hidden by an open
+        /// transaction for that long.
+        ScheduleLate "schedule-late"
+            "`ottla schedule describe` shows what each partition waits for";
     }
 }
 

@@ -340,6 +340,12 @@ impl Source {
                  it later with `ottla reassign`"
             ));
         }
+        if let Some(target) = ottla_metadata::schedules::target_in(&self.settings) {
+            warnings.push(format!(
+                "the schedule starts paused; `ottla schedule resume` delivers to {target} all that has become due since the \
+                 backup, even if it was delivered or cancelled after the backup"
+            ));
+        }
         if !backup.lacks.is_empty() {
             warnings.push(format!(
                 "backup {} is partial, so a transaction that was ending at its moment may be \

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use ottla_coordinator::group::names::GroupId;
 use ottla_coordinator::group::readers::{Position, Positions};
-use ottla_metadata::PartitionIndex;
+use ottla_metadata::{PartitionIndex, schedules};
 use ottla_storage::Offset;
 
 /// The groups that have a position in one topic.
@@ -22,8 +22,13 @@ pub(super) struct Bounds {
 }
 
 impl Bounds {
-    fn fit(self, position: &Position) -> Position {
+    fn fit(self, group: &GroupId, position: &Position) -> Position {
         match position {
+            // New records will get the offsets beyond the end, and no step may cover them.
+            Position::Committed(offset, steps) if group.as_str() == schedules::GROUP => {
+                let steps = ottla_schedule::Progress::metadata_up_to(steps, self.end);
+                Position::Committed((*offset).min(self.end), steps.into())
+            }
             Position::Committed(offset, metadata) => {
                 Position::Committed((*offset).max(self.start).min(self.end), metadata.clone())
             }
@@ -45,12 +50,12 @@ impl Bounds {
 /// Clamps each position to its partition's `bounds`. Drops the positions in other partitions, and
 /// the groups that have none left.
 pub(super) fn to_bring(mut groups: Groups, bounds: &BTreeMap<PartitionIndex, Bounds>) -> Groups {
-    for positions in groups.values_mut() {
+    for (group, positions) in &mut groups {
         positions.retain(|index, position| {
             let Some(bounds) = bounds.get(index) else {
                 return false;
             };
-            *position = bounds.fit(position);
+            *position = bounds.fit(group, position);
             true
         });
     }
@@ -98,6 +103,33 @@ mod tests {
             let brought = to_bring(groups, &[(index(0), bounds)].into());
             let found = brought.get("g").map(|it| &it[&index(partition)]);
             assert_eq!(found.map(|it| (it.clone(), bounds.lag(it))), expected);
+        }
+    }
+
+    /// D2.
+    #[test]
+    fn no_step_of_a_schedule_reaches_beyond_the_restored_log() {
+        let index = PartitionIndex::from_wire(0).unwrap();
+        let bounds = Bounds {
+            start: 0.into(),
+            end: 100.into(),
+        };
+        let of_schedule = |offset: u32, steps: &str| {
+            let position = Position::Committed(offset.into(), steps.into());
+            Groups::from([(schedules::GROUP.into(), [(index, position)].into())])
+        };
+        for (before, after) in [
+            (
+                of_schedule(5, "1;open;7:100"),
+                of_schedule(5, "1;open;7:100"),
+            ),
+            (
+                of_schedule(5, "1;open;7:101"),
+                of_schedule(5, "1;open;7:100"),
+            ),
+            (of_schedule(120, "1;open;"), of_schedule(100, "1;open;")),
+        ] {
+            assert_eq!(to_bring(before, &[(index, bounds)].into()), after);
         }
     }
 }

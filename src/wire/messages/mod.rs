@@ -96,6 +96,8 @@ pub mod describe_producers;
 #[rustfmt::skip]
 pub mod describe_quorum;
 #[rustfmt::skip]
+pub mod describe_schedules;
+#[rustfmt::skip]
 pub mod describe_share_group_offsets;
 #[rustfmt::skip]
 pub mod describe_topic_partitions;
@@ -177,6 +179,8 @@ pub mod share_fetch;
 pub mod share_group_describe;
 #[rustfmt::skip]
 pub mod share_group_heartbeat;
+#[rustfmt::skip]
+pub mod skip_scheduled_record;
 #[rustfmt::skip]
 pub mod store_share_state;
 #[rustfmt::skip]

@@ -135,11 +135,19 @@ impl Transactor {
     }
 
     pub(crate) fn commit(&mut self) -> ErrorCode {
+        self.end(true)
+    }
+
+    pub(crate) fn abort(&mut self) -> ErrorCode {
+        self.end(false)
+    }
+
+    fn end(&mut self, committed: bool) -> ErrorCode {
         let request = EndTxnRequest {
             transactional_id: self.id.into(),
             producer_id: self.producer,
             producer_epoch: self.epoch,
-            committed: true,
+            committed,
         };
         self.client.call(3, &request, |it| it.error_code)
     }

@@ -45,6 +45,7 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::AlterUserScramCredentials
         | A::RepairLogs
         | A::RestoreTopic
+        | A::SkipScheduledRecord
         | A::PurgeTopic
         | A::ManageMirror
         | A::UpdateMirror
@@ -98,6 +99,7 @@ const fn is_administrative(api: ApiKey) -> bool {
         | A::CallRegistry
         | A::StoreShareState
         | A::TakeShareTurn
+        | A::DescribeSchedules
         | A::DescribeShareGroupOffsets
         | A::ShareAcknowledge
         | A::ShareFetch

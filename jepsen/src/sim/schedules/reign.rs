@@ -78,8 +78,8 @@ impl World {
             match effect {
                 Effect::Load => self.plan_soon(epoch, Step::Load),
                 Effect::Confirm => self.plan_soon(epoch, Step::Confirm),
-                Effect::Deliver(offsets) => {
-                    let positions: Vec<_> = offsets.into_iter().map(position).collect();
+                Effect::Deliver(turns) => {
+                    let positions: Vec<_> = turns.iter().map(|it| position(it.offset)).collect();
                     self.send(epoch, &positions)?;
                 }
                 Effect::Commit(progress) => {

@@ -128,6 +128,10 @@ async fn prepare_deletion(
     {
         return Err(ErrorCode::PolicyViolation);
     }
+    // The records of a schedule topic may still wait. Only its leader knows which are finished.
+    if image.schedule_target(replica.key().topic).is_some() && !cx.is_internal_request() {
+        return Err(ErrorCode::PolicyViolation);
+    }
     let before = match asked.offset {
         HIGH_WATERMARK_SENTINEL_OFFSET => None,
         offset => Some(Offset::from_wire(offset).ok_or(ErrorCode::OffsetOutOfRange)?),

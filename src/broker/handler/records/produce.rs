@@ -2,8 +2,8 @@
 //! the results.
 //!
 //! The request is decoded into a `ResolvedRequest`, which has one `PartitionBatch` for each batch.
-//! `checks` validates the batches, `schemas` checks their schema ids, and `transaction` verifies
-//! transactional batches with their coordinator.
+//! `checks` validates the batches, `contents` applies their topics' rules for records, and
+//! `transaction` verifies transactional batches with their coordinator.
 //!
 //! - A batch is not copied unless validation rewrites it. The request's buffer is split into one
 //!   piece per partition, and the leader writes the offset and the leader epoch into that piece.
@@ -21,6 +21,8 @@
 //!   connection, because nothing else would make the client look up the leader again.
 
 mod checks;
+mod contents;
+mod schedule;
 mod schemas;
 mod transaction;
 
@@ -32,7 +34,6 @@ use std::task::Waker;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
-use ottla_config::registry::Strategy;
 use ottla_metadata::{MetadataImage, is_internal};
 use ottla_replica::Replica;
 use ottla_replica::request::{
@@ -97,14 +98,14 @@ struct ResolvedRequest {
     /// The transactional id and the producer of the request's transactional batches, if there are
     /// any.
     claim: Option<TransactionIdentity>,
-    schema_refusals: schemas::RefusalResponses,
+    content_refusals: contents::RefusalResponses,
 }
 
 #[derive(Debug)]
 struct RequestedTopic {
     name: Arc<str>,
     id: Uuid,
-    schemas: schemas::SubjectNameStrategies,
+    rules: contents::ContentRules,
 }
 
 #[derive(Debug)]
@@ -220,7 +221,7 @@ fn resolve_request(cx: &Context, body: &Body) -> Result<ResolvedRequest, DecodeE
         batches: Vec::new(),
         is_behind: false,
         claim: None,
-        schema_refusals: BTreeMap::new(),
+        content_refusals: BTreeMap::new(),
     };
     let is_acks_valid = (-1..=1).contains(&request.acks);
     let mut transactional = Vec::new();
@@ -273,9 +274,8 @@ fn resolve_request(cx: &Context, body: &Body) -> Result<ResolvedRequest, DecodeE
                 writer: Writer::Client,
             });
         }
-        let settings = found.ok().and_then(|it| image.topic_overrides(it.id()));
-        let schemas = settings.map_or_default(Strategy::required_by);
-        resolved.topics.push(RequestedTopic { name, id, schemas });
+        let rules = found.map_or_default(|it| contents::ContentRules::of(cx, &image, it));
+        resolved.topics.push(RequestedTopic { name, id, rules });
     }
     if !transactional.is_empty() {
         let may_write = |id: &&str| authorize(cx, Operation::Write, Resource::TransactionalId(id));
@@ -353,15 +353,15 @@ fn validate_and_append(cx: Context, frame: BytesMut, mut resolved: ResolvedReque
     if checks.try_validate_on_this_thread()
         && !must_pause
         && transaction::are_all_transactions_already_open(&resolved)
-        && !schemas::needs_schema_validation(&cx, &resolved)
+        && !contents::needs_check(&cx, &resolved)
     {
         return append_and_respond(cx, resolved, checks);
     }
     Reply::held(async move {
         let start = clock::mono();
         let mut checks = checks.validate_rest_in_pools(&cx.broker.worker_pools).await;
-        if schemas::needs_schema_validation(&cx, &resolved) {
-            Box::pin(schemas::refuse_invalid_batches(
+        if contents::needs_check(&cx, &resolved) {
+            Box::pin(contents::refuse_invalid_batches(
                 &cx,
                 &mut resolved,
                 &mut checks,
@@ -589,7 +589,7 @@ fn finish_request(cx: &Context, resolved: &ResolvedRequest, wait: &PendingResult
                 }
             }
             (Err(code), _) => resolved
-                .schema_refusals
+                .content_refusals
                 .get(&index)
                 .cloned()
                 .unwrap_or_else(|| partition_error_response(batch.partition, *code)),

@@ -8,8 +8,8 @@ use ottla_config::agreement;
 use ottla_controller::command::{
     Assignment, CreateTopicError, CreateTopics, CreatedTopic, NewTopic,
 };
-use ottla_metadata::is_internal;
-use ottla_security::principal;
+use ottla_metadata::{is_internal, schedules};
+use ottla_security::{principal, shortened};
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::header::decode_response_header;
@@ -44,7 +44,7 @@ pub(crate) async fn handle<'r>(
         repeated::split_unique_and_repeated(request.topics.iter().collect(), |topic| &topic.name);
     let (allowed, refused): (Vec<_>, Vec<_>) = single
         .into_iter()
-        .partition(|topic| may_create_topic(cx, &topic.name));
+        .partition(|topic| may_create_topic(cx, &topic.name) && may_write_to_target(cx, topic));
     let mut mutations = cx.controller_mutation_budget(FIRST_VERSION_WITH_QUOTA_ERROR);
     let is_within_quota =
         |topic: &&CreatableTopic<'r>| mutations.try_spend(requested_partition_count(cx, topic));
@@ -93,7 +93,14 @@ pub(crate) async fn handle<'r>(
     topics.extend(refused.into_iter().map(|topic| CreatableTopicResult {
         name: topic.name.clone(),
         error_code: ErrorCode::TopicAuthorizationFailed,
-        error_message: Some("Authorization failed.".into()),
+        error_message: Some(match targets_of(topic).next() {
+            Some(target) => format!(
+                "Authorization failed. A schedule needs Create on its name, and Write on its target {}.",
+                shortened(target)
+            )
+            .into(),
+            None => "Authorization failed.".into(),
+        }),
         ..CreatableTopicResult::default()
     }));
     CreateTopicsResponse {
@@ -106,6 +113,23 @@ pub(crate) async fn handle<'r>(
 pub(crate) fn may_create_topic(cx: &Context, name: &str) -> bool {
     permits(cx, Operation::Create, Resource::Cluster)
         || authorize(cx, Operation::Create, Resource::Topic(name))
+}
+
+/// Whoever may write to a schedule topic thereby writes to its target. So its creator must have that
+/// right.
+fn may_write_to_target(cx: &Context, topic: &CreatableTopic<'_>) -> bool {
+    targets_of(topic).all(|target| authorize(cx, Operation::Write, Resource::Topic(target)))
+}
+
+/// The values of `schedule.target`, which a request can give more than once. The controller trims
+/// them too.
+fn targets_of<'t>(topic: &'t CreatableTopic<'_>) -> impl Iterator<Item = &'t str> {
+    let given = topic
+        .configs
+        .iter()
+        .filter(|it| it.name == schedules::TARGET);
+    let names = given.filter_map(|it| it.value.as_deref().map(str::trim));
+    names.filter(|it| !it.is_empty())
 }
 
 fn requested_partition_count(cx: &Context, topic: &CreatableTopic<'_>) -> u64 {

@@ -48,6 +48,13 @@ async fn restore(cx: &Context, request: &RestoreTopicRequest<'_>) -> CodeAndMess
     if !may(Operation::Delete, &old) || (*old != *request.name && !may_copy()) {
         return denied;
     }
+    let image = cx.broker.metadata.image();
+    if let Some(target) = image.schedule_target(id)
+        && !authorize(cx, Operation::Write, Resource::Topic(target))
+    {
+        let message = format!("Restoring a schedule needs Write on its target {target}.");
+        return (ErrorCode::TopicAuthorizationFailed, Some(message.into()));
+    }
     let name = request.name.to_string();
     let change = AlterKeptTopics::Restore { id, name };
     let outcome = kept::ask_controller_to_alter_deleted_topic(cx, request.timeout_ms, change).await;

@@ -480,6 +480,16 @@ pub(crate) const RESTORE_TOPIC: TargetExtractor = read!(
     }
 );
 
+pub(crate) const SKIP_SCHEDULED_RECORD: TargetExtractor = read!(
+    skip_scheduled_record::SkipScheduledRecordRequest,
+    SkipScheduledRecordResponse,
+    |asked, told| {
+        let detail = format!("partition {}, offset {}", asked.partition, asked.offset);
+        let skipped = target(topic_resource(&asked.topic), detail, told.error_code);
+        mark_validate_only(asked.validate_only, vec![skipped])
+    }
+);
+
 pub(crate) const PURGE_TOPIC: TargetExtractor = read!(
     purge_topic::PurgeTopicRequest,
     PurgeTopicResponse,

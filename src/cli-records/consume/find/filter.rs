@@ -1,8 +1,7 @@
 //! Selects the records of a search. A record must meet every given condition.
 
-use std::str::FromStr;
-
 use anyhow::{Context as _, Result};
+use ottla_cli_base::value::Hex;
 use ottla_schema::exact;
 use regex::bytes::{Regex, RegexBuilder};
 use serde_json::Value;
@@ -42,24 +41,6 @@ pub(super) struct Flags {
 impl Flags {
     pub(super) fn names_key(&self) -> bool {
         self.key.is_some() || !self.key_hex.is_empty()
-    }
-}
-
-/// Bytes that were given as hexadecimal digits, with or without spaces.
-#[derive(Clone, Debug)]
-struct Hex(Vec<u8>);
-
-impl FromStr for Hex {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let digits: Vec<_> = text.chars().filter(|digit| *digit != ' ').collect();
-        let bytes = digits.chunks(2).map(|pair| match pair {
-            [high, low] => u8::try_from(high.to_digit(16)? * 16 + low.to_digit(16)?).ok(),
-            _ => None,
-        });
-        let bytes = bytes.collect::<Option<_>>().map(Self);
-        bytes.ok_or("expected pairs of the digits 0-9 and a-f, such as 0000002a")
     }
 }
 

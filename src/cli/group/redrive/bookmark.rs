@@ -10,7 +10,7 @@ use ottla_cli_base::share;
 use ottla_client::{Client, told};
 use ottla_platform::shell::{command_for, flag_with};
 
-use super::logs::Place;
+use crate::queries::logs::Place;
 
 pub(super) struct Bookmark {
     name: String,

@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use ottla_config::share::letter::{HEADERS, KEY_ADDED, TOO_LARGE, UNREADABLE, VALUE_ADDED};
 
-use super::logs::{Place, Record};
+use crate::queries::logs::{Place, Record};
 
 /// How far a producer's clock may be ahead of the broker's.
 const CLOCK_SKEW_MS: i64 = 60_000;

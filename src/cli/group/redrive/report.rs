@@ -7,7 +7,7 @@ use ottla_cli_base::output::{Report, Table};
 use ottla_client::printable;
 use serde::Serialize;
 
-use super::logs::Place;
+use crate::queries::logs::Place;
 
 /// The number of lost records that are reported individually. Further ones are only counted.
 const NAMED_LOSSES_MAX: u64 = 10;

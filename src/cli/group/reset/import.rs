@@ -36,6 +36,7 @@ pub(crate) struct Options {
 
 pub(crate) async fn run(options: Options) -> Result<()> {
     let group = options.group;
+    crate::group::check_not_reserved(&group)?;
     let name = options.file.display();
     let bytes = input_file::read(&options.file).with_context(|| format!("cannot read {name}"))?;
     let file = offsets_file::parse(&bytes, &group)

@@ -173,6 +173,7 @@ fn check_feature_usage(image: &MetadataImage, usage: Usage, wanted: u16) -> Feat
         Usage::HttpProduce => check_switch(image, http_produce::KEY, "off", E::LosesHttpProduce),
         Usage::Healing => check_switch(image, healing::KEY, healing::OFF, E::LosesHealing),
         Usage::AclGroups => check_acl_groups(image),
+        Usage::Schedules => FeatureUsageResult::refuse_if(image.has_schedules(), E::HasSchedules),
         Usage::SubgroupDenies => FeatureUsageResult::refuse_if(
             image.acls().iter().any(acl_groups::denies_subgroups),
             E::DeniesSubgroups,

@@ -10,7 +10,7 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::mirror::{MirroredTopic, NO_MIRROR, Phase, Promotion};
 use ottla_metadata::record::Record;
 use ottla_metadata::remote::TopicRestore;
-use ottla_metadata::{MetadataImage, is_internal};
+use ottla_metadata::{MetadataImage, Overrides, is_internal, schedules};
 
 use crate::command::{NewTopic, RemoteError};
 use crate::decide::{Draw, Settings, topics};
@@ -31,15 +31,19 @@ pub(super) fn begin(
     }
     let epoch = epochs::above_source(topic.leader_epoch)
         .ok_or_else(|| restore_error(&RaiseError::Exhausted))?;
+    let mut overrides: Overrides = topic.settings.iter().cloned().collect();
+    // A schedule topic would otherwise deliver at once all that has become due since the backup.
+    if schedules::target_in(&overrides).is_some() {
+        overrides.insert(schedules::PAUSED.to_owned(), "true".to_owned());
+    }
     let new = NewTopic {
         name: topic.name.clone(),
         partitions: topic.partition_count,
         replication_factor: topic.replication_factor,
         assignments: Vec::new(),
-        configs: topic
-            .settings
-            .iter()
-            .map(|(key, value)| (key.clone(), Some(value.clone())))
+        configs: overrides
+            .into_iter()
+            .map(|(key, value)| (key, Some(value)))
             .collect(),
     };
     let created = topics::create_topic(settings, image, &new, settings.operation_records_max, draw);

@@ -72,6 +72,7 @@ fn downgrade_cases() -> Vec<DowngradeCase> {
         loss(Usage::Healing, 27, E::LosesHealing),
         obstacle(Usage::AclGroups, 28, E::HasAclGroups),
         obstacle(Usage::SubgroupDenies, 29, E::DeniesSubgroups),
+        obstacle(Usage::Schedules, 29, E::HasSchedules),
     ]
 }
 
@@ -195,6 +196,7 @@ fn start_using_feature(world: &mut TestCluster, usage: Usage) {
                 "groups",
             )]);
         }
+        Usage::Schedules => world.apply(vec![of_topic("schedule.target", "other")]),
         Usage::SubgroupDenies => {
             let mut records = security_records();
             records.retain_mut(|record| {

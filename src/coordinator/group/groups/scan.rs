@@ -351,6 +351,8 @@ impl ScanStep<'_> {
             .offsets
             .in_flight_or_pending_between(after.as_ref(), last);
         self.spend_budget(part.len() + to_move.len());
+        // A schedule topic that has lost its progress would deliver its finished records again.
+        let can_expire = self.expires_offsets && id.as_str() != ottla_metadata::schedules::GROUP;
         let mut in_place = Vec::new();
         for run in part.chunk_by(CommittedOffsetEntry::has_same_topic) {
             let Some(first) = run.first() else {
@@ -358,7 +360,7 @@ impl ScanStep<'_> {
             };
             if !self.has_correct_topic_name_in_key(first) {
                 to_move.extend(run.iter().map(CommittedOffsetEntry::key));
-            } else if self.expires_offsets && !kept::is_deleted_topic_placeholder(first.topic) {
+            } else if can_expire && !kept::is_deleted_topic_placeholder(first.topic) {
                 in_place.extend_from_slice(run);
             }
         }

@@ -160,7 +160,8 @@ fn step(
         (_, Kind::Consumer) => here.offset == copy.offset && !rules.renews,
     };
     let is_same_metadata = here.metadata == copy.metadata;
-    if rules.mode == Mode::Standby {
+    // A mirrored schedule topic delivers nothing, so no progress here is newer than the source's.
+    if rules.mode == Mode::Standby || copy.later == Later::Steps {
         // Overwrite a consumer's commit too, because a leader epoch from before a reversal may no
         // longer match the log.
         return store_unless(is_equal && is_same_metadata && !here.is_from_consumer);
@@ -202,7 +203,7 @@ pub(super) fn repeats(there: &Group, ends: &Offsets, stores_progress: bool) -> R
             continue;
         };
         let finished = match &position.later {
-            Later::Unread => 0,
+            Later::Unread | Later::Steps => 0,
             Later::Exact(_) if stores_progress => 0,
             Later::Exact(progress) => progress
                 .count(0..log_end.get(), |fate| fate == Fate::Finished)
@@ -256,23 +257,25 @@ pub(super) fn loss(here: &Group, there: Option<&Group>) -> Option<Loss> {
 /// records will get the later offsets.
 ///
 /// A queue's position is stored even if it is unchanged. That write fails while the queue has
-/// members, who could still finish records beyond the cut.
+/// members, who could still finish records beyond the cut. The steps of a schedule topic can reach
+/// beyond the cut although its offset does not.
 pub(super) fn rewound(
     kind: Kind,
     own: &Position,
     cut: Offset,
     stores_progress: bool,
 ) -> Option<Position> {
-    let is_due = own.offset > cut || kind == Kind::Queue;
+    let is_due = own.offset > cut || kind == Kind::Queue || own.later == Later::Steps;
     is_due.then(|| own.within(&(Offset::ZERO..=cut), stores_progress))
 }
 
 /// Returns the position that a reversal stores so that the sync treats an offset as a copy. The
 /// offset never moves forward, because the reversal may still fail.
 ///
-/// A queue keeps its finished jobs, because the sync replaces its progress in any case.
+/// A queue or a schedule topic keeps its progress, because the sync replaces that in any case.
 pub(super) fn yielded(kind: Kind, own: &Position, there: &Position) -> Option<Position> {
-    (kind == Kind::Consumer).then(|| own.moved_to(own.offset.min(there.offset)))
+    (kind == Kind::Consumer && own.later != Later::Steps)
+        .then(|| own.moved_to(own.offset.min(there.offset)))
 }
 
 /// Returns the position that a reversal stores in a topic that it copies again. Returns `None` if

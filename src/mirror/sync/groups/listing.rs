@@ -75,7 +75,9 @@ impl Listing {
             let mut committed = link.committed_with(&names, require_stable).await?;
             for (name, group) in listed {
                 let offsets = match group.kind {
-                    Kind::Consumer => committed.remove(name).map(requests::of_consumers),
+                    Kind::Consumer => committed
+                        .remove(name)
+                        .map(|it| requests::of_consumers(name, it)),
                     Kind::Queue => requests::of_queue(&link, name).await?,
                 };
                 groups.insert(name.clone(), Group { offsets, ..*group });

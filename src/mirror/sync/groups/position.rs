@@ -83,6 +83,8 @@ pub(super) enum Later {
     Unread,
     /// A queue's whole progress, which starts at the position's offset.
     Exact(Progress),
+    /// The position's metadata are the progress of a schedule topic.
+    Steps,
     /// The cluster does not expose the queue's progress. At most, it reports the number of
     /// unfinished records, and the log end offset when it counted them.
     Hidden {
@@ -124,6 +126,11 @@ impl Position {
                 later: Later::Exact(progress.copied_up_to(end.get())),
                 ..self.moved_to(self.offset.min(end))
             },
+            Later::Steps => Self {
+                metadata: ottla_schedule::Progress::metadata_up_to(&self.metadata, end),
+                later: Later::Steps,
+                ..self.moved_to(self.offset.min(end))
+            },
             // Clamp the offset to the log. Otherwise a consumer would reset its position and might
             // skip records.
             _ => self.moved_to(self.offset.max(*log.start()).min(end)),
@@ -142,7 +149,7 @@ impl Position {
         let unread = Progress::at(self.offset.get());
         let own = match &self.later {
             Later::Exact(own) => own,
-            Later::Unread | Later::Hidden { .. } => &unread,
+            Later::Unread | Later::Steps | Later::Hidden { .. } => &unread,
         };
         let mut first = other.start;
         for span in &other.spans {
@@ -200,5 +207,28 @@ impl Group {
 
     pub(super) fn has_topic(&self, topic: &str) -> bool {
         self.partitions().any(|key| key.topic == topic)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// D2.
+    #[test]
+    fn no_step_of_a_schedule_reaches_beyond_the_copied_log() {
+        let progress = |offset: u32, steps: &str| Position {
+            offset: offset.into(),
+            metadata: steps.to_owned(),
+            is_from_consumer: false,
+            later: Later::Steps,
+        };
+        for (there, copy) in [
+            (progress(5, "1;open;7:100"), progress(5, "1;open;7:100")),
+            (progress(20, "1;open;7:101"), progress(20, "1;open;7:100")),
+            (progress(120, "1;closed;"), progress(100, "1;closed;")),
+        ] {
+            assert_eq!(there.within(&(10.into()..=100.into()), true), copy);
+        }
     }
 }

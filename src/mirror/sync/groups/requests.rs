@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result};
 use ottla_client::{Client, ClientError, CommittedOffsets, Link};
 use ottla_coordinator::share::Stored;
+use ottla_metadata::schedules;
 use ottla_platform::collect::CollectTree as _;
 use ottla_storage::Offset;
 use ottla_wire::error_code::ErrorCode;
@@ -54,7 +55,11 @@ pub(super) enum Refusal {
 pub(super) type Outcome = Result<(), Refusal>;
 
 /// A negative offset means that nothing is committed.
-pub(super) fn of_consumers(committed: CommittedOffsets) -> Positions {
+pub(super) fn of_consumers(group: &str, committed: CommittedOffsets) -> Positions {
+    let later = match group {
+        schedules::GROUP => Later::Steps,
+        _ => Later::Unread,
+    };
     let positions = committed.into_iter().filter_map(|((topic, index), found)| {
         let position = found.map(|it| {
             let it = it?;
@@ -62,7 +67,7 @@ pub(super) fn of_consumers(committed: CommittedOffsets) -> Positions {
                 offset: Offset::from_wire(it.offset)?,
                 metadata: it.metadata,
                 is_from_consumer: it.leader_epoch.is_some(),
-                later: Later::Unread,
+                later: later.clone(),
             })
         });
         Some((TopicPartition::from_wire(&topic, index)?, position))
@@ -92,7 +97,7 @@ pub(super) async fn read_positions(
         Kind::Consumer => client
             .committed(group)
             .await
-            .map(|it| Some(of_consumers(it))),
+            .map(|it| Some(of_consumers(group, it))),
         Kind::Queue => {
             let answer = client.call_coordinator(group, &describe(group)).await;
             answer.and_then(|it| Ok(described(it.decode()?)))

@@ -63,7 +63,8 @@ pub(crate) async fn unconfirmed_warning(local: &Local, topics: &[String]) -> Opt
     let mut client = local.client();
     let groups = match timeout(LIST_WITHIN, Groups::read_local(&mut client, &|_| true)).await {
         Ok(Ok(here)) => {
-            let names = here.of_topics(&topics.iter().map(String::as_str).collect_tree());
+            let mut names = here.of_topics(&topics.iter().map(String::as_str).collect_tree());
+            names.retain(|it| it != ottla_metadata::schedules::GROUP);
             if names.is_empty() {
                 return None;
             }

@@ -13,6 +13,7 @@ import { groups } from "./views/groups.js";
 import { mirror, mirrors } from "./views/mirrors.js";
 import { overview } from "./views/overview.js";
 import { problem } from "./views/problems.js";
+import { schedule, schedules } from "./views/schedules.js";
 import { schemas, subject } from "./views/schemas.js";
 import { handOverPage, signInPage } from "./views/signin.js";
 import { storage } from "./views/storage.js";
@@ -28,6 +29,7 @@ const VIEWS = [
   { title: "Topics", all: topics, one: topic },
   { title: "Schemas", all: schemas, one: subject },
   { title: "Groups", all: groups, one: group },
+  { title: "Schedules", all: schedules, one: schedule },
   { title: "Transactions", all: transactions, one: transaction },
   { title: "Brokers", all: brokers, one: broker, isListed: () => user.sees_cluster },
   { title: "Storage", all: storage, isListed: () => user.sees_cluster },

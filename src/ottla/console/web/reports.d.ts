@@ -71,6 +71,11 @@ export interface Message {
   headers: { key: string; value: string | null; value_base64?: string }[];
 }
 
+export interface ScheduleFigures { waiting: number | null; next_due_ms: number | null; late_ms: number | null }
+export interface SchedulePartition extends ScheduleFigures { partition: number; leader: number | null; refused_offset: number | null; obstacle: string | null }
+export interface Schedule extends ScheduleFigures { topic: string; target: string; state: string; replace: boolean; paused: boolean; delay_ms: number; partitions: SchedulePartition[] }
+export interface WaitingRecord { due_ms: number; partition: number; offset: number; key: string | null; key_hex: string | null; value: string | null; value_bytes: number | null }
+
 export interface Reports {
   "cluster status": {
     cluster_id: string; controller: number | null; topics: number; partitions: number; problems: Problem[]; not_checked: { node: number | null; reason: string; hides_errors?: boolean }[];
@@ -114,6 +119,9 @@ export interface Reports {
   "group redrive": { records: number; topics: Record<string, number>; lost: number; has_more: boolean; warnings: string[] };
   "group reset-offsets": { partitions: Reset[] };
   "group import-offsets": { partitions: Reset[] };
+  "schedule list": { schedules: Schedule[] };
+  "schedule describe": Schedule;
+  "schedule records": { records: WaitingRecord[] };
   "txn list": { transactions?: Transaction[]; producers?: Producer[] };
   "txn describe": { state: string; producer_id: number; epoch: number; timeout_ms: number; started_at_ms: number | null; topics: { topic: string; partitions: number[] }[] };
   "user list": { users: User[] };

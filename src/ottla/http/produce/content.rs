@@ -246,6 +246,7 @@ mod tests {
 
     fn parse(body: Body, text: &str) -> Result<Content, Code> {
         let target = Target {
+            deliver_at: None,
             topic: "t".to_owned(),
             partition: PartitionIndex::from_wire(7),
             body,

@@ -3,6 +3,7 @@
 //! Only the `Content-Type` selects the format. A webhook's body that happens to have a member
 //! `records` is still one record.
 
+use ottla_schedule::DELIVER_AT_HEADER;
 use ottla_schema::Format;
 
 use super::refusal::{Code, Refusal};
@@ -35,7 +36,15 @@ pub(super) struct Target {
     /// For the records that name none themselves.
     pub(super) partition: Option<PartitionIndex>,
     pub(super) body: Body,
+    /// The time at which a schedule topic delivers the records. Its leader checks the text.
+    pub(super) deliver_at: Option<Vec<u8>>,
     pub(super) is_gzip: bool,
+}
+
+#[derive(Default)]
+struct Parameters {
+    key: Option<Vec<u8>>,
+    deliver_at: Option<Vec<u8>>,
 }
 
 /// The parts of a request that say what it wants. A missing one is empty.
@@ -50,6 +59,8 @@ pub(super) struct Head<'a> {
     pub(super) has_length: bool,
     /// `Sec-Fetch-Site`, which only browsers send.
     pub(super) fetch_site: &'a str,
+    /// The header `deliver-at`, which the parameter of that name overrides.
+    pub(super) deliver_at: Option<&'a [u8]>,
 }
 
 /// Whether a path is one of the REST Proxy's, including those that are only refused.
@@ -86,10 +97,13 @@ impl Head<'_> {
                 "The request has no Content-Length: add one, which is 0 for an empty record.",
             ));
         }
+        let partition = partition.map(partition_of).transpose()?;
+        let Parameters { key, deliver_at } = self.parameters()?;
         Ok(Target {
             topic: topic.to_owned(),
-            partition: partition.map(partition_of).transpose()?,
-            body: self.body()?,
+            partition,
+            body: self.body(key)?,
+            deliver_at: deliver_at.or_else(|| self.deliver_at.map(Vec::from)),
             is_gzip: self.is_gzip()?,
         })
     }
@@ -109,8 +123,7 @@ impl Head<'_> {
         }
     }
 
-    fn body(&self) -> Result<Body, Refusal> {
-        let key = self.key()?;
+    fn body(&self, key: Option<Vec<u8>>) -> Result<Body, Refusal> {
         let media_type = self.media_type();
         let embedded = match media_type.strip_prefix(REST_TYPES) {
             None => return Ok(Body::Plain { key }),
@@ -136,20 +149,30 @@ impl Head<'_> {
 
     /// Other parameters are refused, because a misspelt `key` would write the record without its
     /// key.
-    fn key(&self) -> Result<Option<Vec<u8>>, Refusal> {
-        let mut key = None;
+    fn parameters(&self) -> Result<Parameters, Refusal> {
+        let mut found = Parameters::default();
         for parameter in self.query.split('&').filter(|it| !it.is_empty()) {
-            let Some(text) = parameter.strip_prefix("key=").filter(|_| key.is_none()) else {
-                return Err(Code::BadRequest.because(format!(
-                    "The URL has the parameter `{parameter:.100}`, but may only have `key=KEY`, once."
-                )));
+            let (slot, name, value) = match parameter.split_once('=') {
+                Some(("key", text)) if found.key.is_none() => {
+                    (&mut found.key, "key", unescaped(text))
+                }
+                // The plus of a time zone stands for no space.
+                Some((DELIVER_AT_HEADER, text)) if found.deliver_at.is_none() => (
+                    &mut found.deliver_at,
+                    "time",
+                    unescaped(&text.replace('+', "%2B")),
+                ),
+                _ => {
+                    return Err(Code::BadRequest.because(format!(
+                        "The URL has the parameter `{parameter:.100}`, but may only have `key=KEY` and `deliver-at=TIME`, once each."
+                    )));
+                }
             };
-            key = Some(unescaped(text).ok_or_else(|| {
-                Code::BadRequest
-                    .because("The key in the URL has an invalid escape: write % as %25.")
-            })?);
+            let invalid =
+                || format!("The {name} in the URL has an invalid escape: write % as %25.");
+            *slot = Some(value.ok_or_else(|| Code::BadRequest.because(invalid()))?);
         }
-        Ok(key)
+        Ok(found)
     }
 }
 
@@ -209,6 +232,7 @@ mod tests {
         content_encoding: "",
         has_length: true,
         fetch_site: "",
+        deliver_at: None,
     };
 
     fn body(head: Head<'_>) -> Result<Body, Code> {

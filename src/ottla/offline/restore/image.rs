@@ -12,11 +12,12 @@ use ottla_remote::backup::Backup;
 
 use crate::config::keys::broker_keys;
 use crate::config::{Layers, StaticConfig, agreement};
+use crate::controller::decide::pause_for_restore;
 use crate::metadata::feature::Feature;
 use crate::metadata::image::{COUNTER_MARGIN, HAD_FIRST_ADMINISTRATOR, HAD_FIRST_USERS};
 use crate::metadata::mirror::PRODUCER_ID_MARGIN;
 use crate::metadata::record::{PartitionState, Record, Resource};
-use crate::metadata::{MetadataImage, Overrides, epochs, is_internal};
+use crate::metadata::{MetadataImage, Overrides, epochs, is_internal, schedules};
 use crate::offline::import::image::{at_level, awaited_broker, leaderless};
 use crate::offline::mirrors;
 
@@ -123,6 +124,8 @@ impl Plan<'_> {
                 value: Some("-1".to_owned()),
             });
         }
+        let schedules = image.schedules();
+        records.extend(schedules.filter_map(|it| pause_for_restore(&image, it.id())));
         if self.pauses_mirrors {
             records.extend(mirrors::pauses(&image));
         }
@@ -199,6 +202,7 @@ impl Plan<'_> {
 /// The feature level that a restored cluster needs for this record.
 fn level_of(record: &Record) -> u16 {
     match record {
+        Record::Config { key, .. } if key == schedules::TARGET => Feature::Schedules.level(),
         Record::MirrorStanding { .. } | Record::Site(_) => Feature::Standby.level(),
         Record::MirrorHistory { .. } => Feature::Failover.level(),
         Record::Mirror {

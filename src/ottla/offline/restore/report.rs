@@ -167,6 +167,12 @@ fn warnings(plan: &Plan<'_>, image: &MetadataImage, config: &NodeConfig) -> Resu
         warnings.push("replicas are placed without regard to racks. Restore with --racks, or spread them with \
              `ottla reassign plan --balance` after the start.".to_owned());
     }
+    let schedules = ottla_telemetry::listing::listed(image.schedules().map(|it| it.name()));
+    if !schedules.is_empty() {
+        warnings.push(format!(
+            "these schedules start paused: {schedules}. `ottla schedule resume` delivers all that has become due since the backup"
+        ));
+    }
     warnings.extend(mirrors::warnings(image, "--pause-mirrors"));
     Ok(warnings)
 }

@@ -259,6 +259,9 @@ dispatch! {
         DeleteShareGroupOffsets delete_share_group_offsets
             DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse,
         TakeShareTurn take_share_turn TakeShareTurnRequest TakeShareTurnResponse,
+        DescribeSchedules describe_schedules DescribeSchedulesRequest DescribeSchedulesResponse,
+        SkipScheduledRecord skip_scheduled_record
+            SkipScheduledRecordRequest SkipScheduledRecordResponse,
         StoreShareState store_share_state
             StoreShareStateRequest StoreShareStateResponse,
         InspectSharePartitions inspect_share_partitions

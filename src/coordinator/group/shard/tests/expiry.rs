@@ -71,6 +71,16 @@ fn an_empty_consumer_group_keeps_its_offsets_for_the_whole_retention() {
 }
 
 #[test]
+fn the_progress_of_schedule_topics_never_expires() {
+    use ottla_metadata::schedules::GROUP;
+    let mut world = world_with_old_offset(vec![join_heartbeat("m")]);
+    world.complete_request(commit_request(GROUP, 5));
+    send_leave_heartbeat(&mut world, "m");
+    assert_eq!(world.wait_and_fetch_offset(RETENTION * 2), None);
+    assert_eq!(world.fetch_committed_offset(GROUP, false), Some(5));
+}
+
+#[test]
 fn an_unfinished_classic_join_does_not_expire_a_consumer_groups_offsets_early() {
     let mut world = world_with_old_offset(vec![join_heartbeat("m")]);
     send_leave_heartbeat(&mut world, "m");

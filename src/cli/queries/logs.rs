@@ -30,25 +30,26 @@ const FETCH_WAIT_MS: i32 = 500;
 const READ_BYTES: usize = 4 << 20;
 const UNPACKED_BYTES_MAX: usize = 129 << 20;
 const HEADERS_MAX: usize = 1 << 20;
+const RECORDS_AHEAD: usize = 100;
 
 /// A topic and one of its partitions.
-pub(super) type Place = (String, i32);
+pub(crate) type Place = (String, i32);
 
-pub(super) struct Record {
-    pub(super) timestamp_ms: i64,
-    pub(super) key: Option<Vec<u8>>,
-    pub(super) value: Option<Vec<u8>>,
-    pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+pub(crate) struct Record {
+    pub(crate) timestamp_ms: i64,
+    pub(crate) key: Option<Vec<u8>>,
+    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
 /// Records with their offsets, and the offset at which the next read continues.
 type Page = (BTreeMap<i64, Record>, i64);
 
-pub(super) struct Logs {
-    pub(super) client: Client,
+pub(crate) struct Logs {
+    pub(crate) client: Client,
     known: Metadata,
     /// The records after the one that was last looked up. They are cached because adjacent records
-    /// often fail together.
+    /// are often wanted together.
     ahead: (Place, BTreeMap<i64, Record>),
 }
 
@@ -59,12 +60,12 @@ fn code_of(error: &anyhow::Error) -> Option<ErrorCode> {
     }
 }
 
-pub(super) fn is_denial(error: &anyhow::Error) -> bool {
+pub(crate) fn is_denial(error: &anyhow::Error) -> bool {
     code_of(error) == Some(ErrorCode::TopicAuthorizationFailed)
 }
 
 /// Whether a write has failed because of its record, so that the next record may succeed.
-pub(super) fn is_about_the_record(error: &anyhow::Error) -> bool {
+pub(crate) fn is_about_the_record(error: &anyhow::Error) -> bool {
     let codes = [
         ErrorCode::MessageTooLarge,
         ErrorCode::RecordListTooLarge,
@@ -75,7 +76,7 @@ pub(super) fn is_about_the_record(error: &anyhow::Error) -> bool {
 }
 
 impl Logs {
-    pub(super) fn new(client: Client) -> Self {
+    pub(crate) fn new(client: Client) -> Self {
         Self {
             client,
             known: Metadata::default(),
@@ -98,7 +99,7 @@ impl Logs {
         Ok(())
     }
 
-    pub(super) async fn partition_count(&mut self, topic: &str) -> Result<i32> {
+    pub(crate) async fn partition_count(&mut self, topic: &str) -> Result<i32> {
         self.look_up(topic).await?;
         if self.known.existing(topic).is_err()
             && let Some(advice) = how_to_restore(&mut self.client, topic).await
@@ -115,7 +116,7 @@ impl Logs {
     }
 
     /// The offsets that each partition of a topic has now.
-    pub(super) async fn ranges(&mut self, topic: &str) -> Result<Vec<(Place, Range<i64>)>> {
+    pub(crate) async fn ranges(&mut self, topic: &str) -> Result<Vec<(Place, Range<i64>)>> {
         let places: Vec<_> = (0..self.partition_count(topic).await?)
             .map(|index| (topic.to_owned(), index))
             .collect();
@@ -166,7 +167,7 @@ impl Logs {
     }
 
     /// Reads up to `count` records from the start of a range.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         &mut self,
         place: &Place,
         range: Range<i64>,
@@ -222,15 +223,12 @@ impl Logs {
     }
 
     /// Returns `None` if the partition does not have the record.
-    pub(super) async fn record_at(&mut self, place: &Place, offset: i64) -> Result<Option<Record>> {
+    pub(crate) async fn record_at(&mut self, place: &Place, offset: i64) -> Result<Option<Record>> {
         if place.1 >= self.partition_count(&place.0).await? {
             return Ok(None);
         }
         if self.ahead.0 != *place || !self.ahead.1.contains_key(&offset) {
-            match self
-                .read(place, offset..i64::MAX, super::LETTERS_PER_SAVE)
-                .await
-            {
+            match self.read(place, offset..i64::MAX, RECORDS_AHEAD).await {
                 Err(error) if code_of(&error) == Some(ErrorCode::OffsetOutOfRange) => {
                     return Ok(None);
                 }
@@ -242,7 +240,7 @@ impl Logs {
 
     /// Appends a record with the current timestamp, because retention would soon delete a record
     /// with its original one.
-    pub(super) async fn write(&mut self, place: &Place, record: &Record) -> Result<()> {
+    pub(crate) async fn write(&mut self, place: &Place, record: &Record) -> Result<()> {
         let headers: Vec<_> = record
             .headers
             .iter()
