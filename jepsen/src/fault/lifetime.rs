@@ -17,6 +17,7 @@ mod plan;
 mod readers;
 mod registry;
 mod shrink;
+mod timers;
 mod topics;
 
 use std::collections::BTreeSet;

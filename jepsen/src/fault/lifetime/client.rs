@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _};
+use std::iter;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ use uuid::Uuid;
 
 use super::Deadline;
 use super::ledger::{Log, Record, Rule};
-use super::topics::{self, Topic};
+use super::topics::{self, OF_TIMERS, TIMERS, Topic};
 use crate::frames::{self, text};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -120,19 +121,21 @@ impl Client {
             .unwrap_or(-1)
     }
 
-    /// Asks the next node for the metadata, and returns the ids of the topics.
+    /// Asks the next node for the metadata, and returns the ids of the ordinary topics.
     pub(super) fn refresh(&mut self) -> Result<BTreeMap<Topic, Uuid>> {
         let node = self.next_node();
         let all = self
             .call(node, 12, &MetadataRequest::default().with_topics(None))?
             .topics;
+        let find = |name: &str| topics::names().chain(OF_TIMERS).find(|it| *it == name);
         self.topics = all
             .into_iter()
-            .filter_map(|one| Some((topics::find(one.name.as_ref()?)?, one)))
+            .filter_map(|one| Some((find(one.name.as_ref()?)?, one)))
             .collect();
         Ok(self
             .topics
             .iter()
+            .filter(|(name, _)| !OF_TIMERS.contains(name))
             .map(|(name, one)| (*name, one.topic_id))
             .collect())
     }
@@ -182,9 +185,35 @@ impl Client {
         records: &[Record],
         producer: Option<Producer>,
     ) -> Result<i64> {
+        let batch = batch(topic, records, producer, None)?;
+        self.send(node, id, partition, batch, producer)
+    }
+
+    /// Writes a timer, or its cancellation if the record is a tombstone.
+    pub(super) fn schedule(
+        &mut self,
+        node: i32,
+        partition: i32,
+        record: Record,
+        due_ms: i64,
+    ) -> Result<()> {
+        let topic = self.topics.get(TIMERS).context("it does not exist")?;
+        let batch = batch(TIMERS, &[record], None, Some(due_ms))?;
+        self.send(node, topic.topic_id, partition, batch, None)
+            .map(drop)
+    }
+
+    fn send(
+        &mut self,
+        node: i32,
+        id: Uuid,
+        partition: i32,
+        batch: Bytes,
+        producer: Option<Producer>,
+    ) -> Result<i64> {
         let data = PartitionProduceData::default()
             .with_index(partition)
-            .with_records(Some(batch(topic, records, producer)?));
+            .with_records(Some(batch));
         let request = ProduceRequest::default()
             .with_acks(-1)
             .with_timeout_ms(1500)
@@ -225,6 +254,12 @@ impl Client {
     pub(super) fn high_watermark(&mut self, topic: Topic, partition: i32) -> Result<i64> {
         self.with_leader(topic, partition, |client, node| {
             client.offset_at(node, topic, partition, LATEST)
+        })
+    }
+
+    pub(super) fn log_start(&mut self, topic: Topic, partition: i32) -> Result<i64> {
+        self.with_leader(topic, partition, |client, node| {
+            client.offset_at(node, topic, partition, EARLIEST)
         })
     }
 
@@ -310,7 +345,12 @@ fn value(record: Record) -> Option<Bytes> {
     (!record.is_tombstone).then(|| format!("the value of record {}", record.id).into())
 }
 
-fn batch(topic: Topic, all: &[Record], producer: Option<Producer>) -> Result<Bytes> {
+fn batch(
+    topic: Topic,
+    all: &[Record],
+    producer: Option<Producer>,
+    due_ms: Option<i64>,
+) -> Result<Bytes> {
     let age = if topics::has_old_records(topic) {
         topics::OLD_AGE_MS
     } else {
@@ -330,7 +370,10 @@ fn batch(topic: Topic, all: &[Record], producer: Option<Producer>) -> Result<Byt
         timestamp: ottla::clock::wall().as_millis() - age,
         key: Some(record.key.to_string().into()),
         value: value(*record),
-        headers: [(text(ID), Some(record.id.to_string().into()))].into(),
+        headers: iter::once((ID, record.id.to_string()))
+            .chain(due_ms.map(|ms| ("deliver-at", ms.to_string())))
+            .map(|(name, value)| (text(name), Some(value.into())))
+            .collect(),
     });
     let mut bytes = BytesMut::new();
     let options = RecordEncodeOptions {

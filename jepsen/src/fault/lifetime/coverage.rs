@@ -14,7 +14,8 @@ const READING: &str = "acl check, acl list, backup list, backup status, backup v
     node ready, producer list, profile clear, profile create, profile current, profile delete, profile edit, profile list, profile print, \
     profile set, profile use, quorum status, quota list, reassign plan, reassign status, remote status, schema check, \
     schema diff, schema list, schema show, top, topic deleted, topic describe, topic list, topic offsets, txn describe, \
-    queue describe, queue list, txn list, user list, cluster history, diff, export, topic config get, topic config list";
+    queue describe, queue list, txn list, user list, cluster history, diff, export, topic config get, topic config list, \
+    schedule describe, schedule list, schedule records";
 
 /// The commands that can change a cluster and that no step runs, with the reasons.
 const EXEMPT: &[(&str, &str)] = &[
@@ -45,6 +46,11 @@ const EXEMPT: &[(&str, &str)] = &[
     (
         "group delete, group delete-offsets, group import-offsets, group reset-offsets, group redrive, queue redrive, queue delete",
         "They skip or repeat records on purpose, and the ledger has no model of that. tests/whole/cli and tests/whole/share cover them.",
+    ),
+    (
+        "schedule cancel, schedule pause, schedule skip",
+        "The ledger's own client cancels timers, only restores pause them, and their target refuses none. \
+         tests/whole/schedules covers all three.",
     ),
     (
         "schema delete, schema config",

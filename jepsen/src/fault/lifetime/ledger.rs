@@ -10,6 +10,7 @@ mod jobs;
 mod schemas;
 #[cfg(test)]
 mod tests;
+mod timers;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,8 @@ use std::ops::{Range, RangeInclusive};
 
 use super::topics::{ADDED_PARTITIONS, PARTITIONS, SCHEMAS, Topic, has_old_records};
 pub(super) use schemas::Listed;
+use timers::Timer;
+pub(super) use timers::{SeenTimers, TimerId};
 use transactions::Transaction;
 
 /// The ledger's time, which advances with each change.
@@ -40,6 +43,10 @@ pub(super) enum Fact {
     Committed(Topic, i32, i64),
     /// A worker of the queue has accepted this record.
     Finished(Topic, RecordId),
+    /// The schedule topic has accepted this timer.
+    Timer(TimerId),
+    /// The timer's cancellation was acknowledged before its due time.
+    Cancelled(TimerId),
     MayRead {
         user: &'static str,
         topic: Topic,
@@ -64,7 +71,10 @@ impl Fact {
             | Self::Committed(topic, ..)
             | Self::Finished(topic, _) => Some(topic),
             Self::Schema(_) => Some(SCHEMAS),
-            Self::MayRead { .. } | Self::OpensLogin { .. } => None,
+            Self::Timer(_)
+            | Self::Cancelled(_)
+            | Self::MayRead { .. }
+            | Self::OpensLogin { .. } => None,
         }
     }
 }
@@ -89,6 +99,7 @@ pub(super) enum Rule {
     RecordChanged,
     RecordSkipped,
     JobRepeated,
+    DeliveredEarly,
     TransactionSplit,
     SchemaLost,
     SchemaChanged,
@@ -167,6 +178,9 @@ pub(super) struct Ledger {
     schema_ids: Vec<Option<i32>>,
     /// The transactions whose commit was requested, except those that are allowed to be split.
     transactions: Vec<Transaction>,
+    timers: Vec<Timer>,
+    /// The end of the last step that may repeat the deliveries of timers.
+    calm_since: Option<Tick>,
     /// The topics of which a fault may have destroyed every copy.
     pub(super) endangered: BTreeSet<Topic>,
     /// The end of the last audit, when all replicas had everything.

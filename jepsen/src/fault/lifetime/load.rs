@@ -1,5 +1,5 @@
-//! The clients that write records and register schemas during faults and actions. They record every
-//! request in the ledger.
+//! The clients that write records, register schemas and set timers during faults and actions. They
+//! record every request in the ledger.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +22,7 @@ use crate::rng::Rng;
 const TRANSACTIONAL_ID: &str = "cashier";
 const PAUSE_MS: u64 = 60;
 const SCHEMA_PAUSE_MS: u64 = 300;
+const TIMER_PAUSE_MS: u64 = 120;
 
 #[derive(Debug)]
 pub(super) struct Writer {
@@ -145,13 +146,18 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// `registrar` is the client that registers schemas, if the cluster has a registry.
+    /// `registrar` is the client that registers schemas, if the cluster has a registry. `timer`
+    /// sets timers, if it can have a schedule topic.
     pub(super) fn start(
         mut writer: Writer,
         has_transactions: bool,
         registrar: Option<Client>,
+        timer: Option<Writer>,
     ) -> Self {
         let mut load = Self::default();
+        if let Some(mut timer) = timer {
+            load.repeat(TIMER_PAUSE_MS, move || timer.set_timer());
+        }
         if let Some(mut client) = registrar {
             let ledger = Arc::clone(&writer.ledger);
             load.repeat(SCHEMA_PAUSE_MS, move || client.register(&ledger));

@@ -15,6 +15,7 @@ mod nodes;
 mod schemas;
 mod sites;
 mod snapshots;
+mod timers;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -126,6 +127,7 @@ pub(super) fn live(machine: &Machine, plan: &Plan, dir: &Path) -> Outcome {
 }
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 struct Operator<'a> {
     machine: &'a Machine,
     plan: &'a Plan,
@@ -147,6 +149,8 @@ struct Operator<'a> {
     is_upgraded: bool,
     /// Whether the release under test has a schema registry.
     knows_schemas: bool,
+    /// Whether the release under test has schedule topics.
+    knows_schedules: bool,
     /// The topics that certainly exist on the active site.
     topics: BTreeMap<Topic, Uuid>,
     /// The deleted topics that the active site has promised to keep, each with its last moment.
@@ -179,6 +183,7 @@ impl<'a> Operator<'a> {
             had_clock_ahead: false,
             is_upgraded: !plan.has(Feature::OlderRelease),
             knows_schemas: false,
+            knows_schedules: false,
             topics: BTreeMap::new(),
             kept: BTreeMap::new(),
             deleted_ids: BTreeSet::new(),
@@ -220,6 +225,8 @@ impl<'a> Operator<'a> {
         self.rng = Rng::new(seed);
         self.start_load();
         let faults = self.faults.kinds.clone();
+        self.ledger()
+            .expect_repeats(kind.may_repeat_deliveries() || !faults.is_empty());
         if self.step(kind)? && kind != Kind::Audit {
             outcome.pairs.add(Thing::Step(kind), &faults);
             outcome.steps_done += 1;
@@ -274,6 +281,7 @@ impl<'a> Operator<'a> {
 
     fn begin(&mut self) -> Result<()> {
         self.knows_schemas = self.knows("schema")?;
+        self.knows_schedules = self.knows("schedule")?;
         self.write_secrets()?;
         self.found(self.active)?;
         self.create_topics()?;
@@ -327,6 +335,7 @@ impl<'a> Operator<'a> {
                 self.writer(),
                 self.plan.has(Feature::Transactions),
                 self.has_registry().then(|| self.client(self.active)),
+                self.has_timers().then(|| self.writer()),
             ));
         }
     }

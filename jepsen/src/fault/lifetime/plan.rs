@@ -164,6 +164,22 @@ impl Kind {
             )
     }
 
+    /// Whether the step kills or freezes nodes, or makes another cluster deliver the timers.
+    pub(super) fn may_repeat_deliveries(self) -> bool {
+        self.is_fault()
+            || matches!(
+                self,
+                Self::LoseNode
+                    | Self::ReadOnly
+                    | Self::RestoreCluster
+                    | Self::RecoverQuorum
+                    | Self::SnapshotDisks
+                    | Self::ReturnToSnapshot
+                    | Self::Switch
+                    | Self::FailOver
+            )
+    }
+
     pub(super) const fn needs_a_lossy_disk(self) -> bool {
         matches!(self, Self::PowerCut | Self::Blackout | Self::FullDisk)
     }

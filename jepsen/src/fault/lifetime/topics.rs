@@ -14,6 +14,11 @@ pub(super) const JOBS: &str = "jobs";
 pub(super) const SCRATCH: &str = "scratch";
 /// The topic of the schema registry. It is not in [`ALL`], because only the registry writes to it.
 pub(super) const SCHEMAS: &str = "_schemas";
+/// The schedule topic and its target. They are not in [`ALL`], because the ledger judges timers
+/// instead of their offsets.
+pub(super) const TIMERS: &str = "timers";
+pub(super) const ALARMS: &str = "alarms";
+pub(super) const OF_TIMERS: [&str; 2] = [TIMERS, ALARMS];
 
 /// The records of some topics are a month old when they are written. The nodes keep records for a
 /// year, and the operator may lower that to a day. The ledger therefore needs no clock to know

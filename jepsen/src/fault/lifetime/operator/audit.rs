@@ -63,6 +63,9 @@ impl Operator<'_> {
         }
         let mut client = self.client(self.active);
         self.topics = retry(PATIENCE, || client.refresh()).map_err(as_finding)?;
+        if self.has_timers() {
+            self.provide_timers()?;
+        }
         self.end_transaction()?;
         let mut logs = Vec::new();
         for (topic, partition) in self.partitions() {
@@ -86,6 +89,9 @@ impl Operator<'_> {
         self.ledger().judge_transactions(&logs)?;
         if self.has_registry() {
             self.audit_schemas().map_err(as_finding)?;
+        }
+        if self.has_timers() {
+            self.audit_timers()?;
         }
         self.check_kept_topics()?;
         self.cure(self.active)?;

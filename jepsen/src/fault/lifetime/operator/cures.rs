@@ -129,6 +129,7 @@ impl Operator<'_> {
             match command.split(' ').collect::<Vec<_>>()[..] {
                 ["backup", "now" | "verify", ..]
                 | ["remote", "sweep", "--dry-run"]
+                | ["schedule", "resume", _]
                 | ["cluster", "upgrade"] => drop(self.ottla(site, command)?),
                 ["reassign", "plan", "--balance", "--out", file] => {
                     self.ottla(site, command)?;
@@ -170,6 +171,9 @@ impl Operator<'_> {
 
     /// The standby may keep the trimmed records for a while, so they only become uncertain.
     fn note_trim(&self, site: usize, topic: &str, partition: i32, end: i64) {
+        if topic == topics::ALARMS {
+            self.ledger().doubt_timers();
+        }
         if let Some(topic) = topics::find(topic).filter(|_| site == self.active) {
             self.ledger()
                 .remove(topic, partition, &(0..end), Truth::Maybe);

@@ -13,7 +13,7 @@ use crate::fault::lifetime::command::{items, number};
 use crate::fault::lifetime::ledger::{Entry, Fact, Listed, Rule, Tick, Truth};
 use crate::fault::lifetime::plan::Feature;
 use crate::fault::lifetime::retry;
-use crate::fault::lifetime::topics::{SCHEMAS, names};
+use crate::fault::lifetime::topics::{OF_TIMERS, SCHEMAS, names};
 
 /// The mirror has this name in both directions.
 pub(super) const MIRROR: &str = "standby";
@@ -320,7 +320,9 @@ impl Operator<'_> {
 
         let is_unsure = |fact| ledger.truth(fact) == Truth::Maybe;
         let topics = names()
-            .filter(|topic| is_unsure(Fact::Exists(topic)) && topic_in(&receipt, topic).is_none());
+            .filter(|topic| is_unsure(Fact::Exists(topic)))
+            .chain(OF_TIMERS)
+            .filter(|topic| topic_in(&receipt, topic).is_none());
         let users = READERS
             .into_iter()
             .filter(|user| names().any(|topic| is_unsure(Fact::MayRead { user, topic })));

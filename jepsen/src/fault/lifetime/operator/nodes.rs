@@ -12,18 +12,24 @@ use crate::fault::lifetime::command::{each, items, string};
 use crate::fault::lifetime::ledger::{Fact, Rule, Truth};
 use crate::fault::lifetime::plan::Feature;
 use crate::fault::lifetime::retry;
-use crate::fault::lifetime::topics::{self, SCHEMAS, SCRATCH};
+use crate::fault::lifetime::topics::{self, OF_TIMERS, PARTITIONS, SCHEMAS, SCRATCH};
 
 impl Operator<'_> {
-    /// Moves a topic's replicas to other nodes and directories, and does not wait for them.
+    /// Moves the replicas of a topic and of the timers to other nodes and directories, and does not
+    /// wait for them.
     pub(super) fn move_replicas(&mut self) -> Result<bool> {
         let Some(topic) = self.any_topic(|_| true) else {
             return Ok(false);
         };
         let dirs = self.cluster.data_dirs();
-        let indexes = self.ledger().partitions(topic);
+        let mut moving = self.partitions();
+        moving.retain(|(name, _)| *name == topic);
+        if self.has_timers() {
+            let partition = self.pick(&PARTITIONS)?;
+            moving.extend(OF_TIMERS.map(|name| (name, partition)));
+        }
         let mut partitions = Vec::new();
-        for partition in indexes {
+        for (topic, partition) in moving {
             let mut replicas = self.nodes(self.active);
             replicas.sort_by_cached_key(|_| self.rng.next_u64());
             replicas.truncate(if topic == SCRATCH { 1 } else { 3 });
@@ -69,6 +75,10 @@ impl Operator<'_> {
                 self.insist(site, "schema enable")?;
             }
             // The next load registers schemas too.
+            self.stop_load();
+        }
+        if self.has_timers() {
+            self.provide_timers()?;
             self.stop_load();
         }
         self.convert_mirror()?;
@@ -210,7 +220,7 @@ impl Operator<'_> {
     }
 
     /// A single node loses its directory `raft`. The operator has a record of the topics' settings,
-    /// and enters them again.
+    /// and enters them again. An adopted log cannot become a schedule, so the timers are given up.
     fn recover_without_metadata(&mut self) -> Result<bool> {
         self.audit()?;
         let site = self.active;
@@ -226,10 +236,13 @@ impl Operator<'_> {
             .rewind(&(0..=0), |fact| matches!(fact, Fact::MayRead { .. }));
         let now = self.ledger().now();
         self.ledger().rewind(&(now..=now), |_| true);
+        self.ledger().forget_timers();
         self.mirror.forget_promotion();
         self.recover_on(node)?;
         self.insist(site, "cluster upgrade")?;
-        for topic in items(&described["topics"]) {
+        for topic in
+            items(&described["topics"]).filter(|it| !OF_TIMERS.contains(&string(&it["name"])))
+        {
             let pairs: Vec<_> = items(&topic["configs"])
                 .filter(|one| one["source"] == "DYNAMIC_TOPIC_CONFIG")
                 .map(|one| format!("{}={}", string(&one["key"]), string(&one["value"])))
