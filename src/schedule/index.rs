@@ -16,7 +16,7 @@ const STALE_ENTRIES_MIN: usize = 64;
 
 /// Stands for a key. With 128 bits and a secret seed, no two keys have the same hash in practice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct KeyHash([u8; 16]);
+pub struct KeyHash((u64, u64));
 
 #[derive(Clone, Copy, Debug)]
 pub struct KeyHasher(SipHasher13);
@@ -28,7 +28,7 @@ impl KeyHasher {
     }
 
     pub fn hash(&self, key: &[u8]) -> KeyHash {
-        KeyHash(self.0.hash(key).as_bytes())
+        KeyHash(self.0.hash(key).as_u64())
     }
 }
 
@@ -55,10 +55,13 @@ impl Index {
         self.waiting.first()
     }
 
+    /// Finishes the record with the same key, if one waits.
     pub(crate) fn insert(&mut self, turn: Turn, key: Option<KeyHash>) {
         self.waiting.insert(turn.offset);
         self.by_turn.push(Reverse(turn));
-        self.by_key.extend(key.map(|key| (key, turn.offset)));
+        if let Some(replaced) = key.and_then(|key| self.by_key.insert(key, turn.offset)) {
+            self.finish(replaced);
+        }
     }
 
     /// Finishes the record with this key, if one waits.

@@ -309,13 +309,12 @@ impl Leader {
     fn on_read(&mut self, entries: &[Entry], end: Offset) {
         for &Entry { offset, due, key } in entries {
             let waits_until = due.filter(|due| !self.progress.covers(*due, offset));
-            // A finished record still replaces. It may have been due before the one that it replaced,
-            // and then no step covers that one.
-            if let Some(key) = key {
-                self.index.finish_key(key);
-            }
             if let Some(due) = waits_until {
                 self.index.insert(Turn { due, offset }, key);
+            } else if let Some(key) = key {
+                // A finished record still replaces. It may have been due before the one that it
+                // replaced, and then no step covers that one.
+                self.index.finish_key(key);
             }
         }
         self.read_to = end;
