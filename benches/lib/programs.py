@@ -90,6 +90,14 @@ def nats() -> None:
     once("bench-nats", [*NATS, *files(PROBES / "nats", "*")], build)
 
 
+def timers_probe() -> None:
+    def build() -> None:
+        output("go", "vet", ".", cwd=PROBES / "timers")
+        output("go", "build", "-buildvcs=false", "-o", TOOLS / "timers", ".", cwd=PROBES / "timers")
+    need("go", "golang-go")
+    once("bench-timers", files(PROBES / "timers", "*"), build)
+
+
 PARTS: dict[str, Callable[[], object]] = {
     "plots": plots,
     "replay": partial(tool, "replay"),
@@ -97,6 +105,7 @@ PARTS: dict[str, Callable[[], object]] = {
     "librdkafka-tls": librdkafka_tls,
     "java-probes": java_probes,
     "queue-probe": queue_probe,
+    "timers-probe": timers_probe,
     "nats": nats,
 }
 
