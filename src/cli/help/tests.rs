@@ -25,6 +25,7 @@ const READING: &[&str] = &[
     "plan",
     "print",
     "ready",
+    "records",
     "show",
     "status",
     "top",

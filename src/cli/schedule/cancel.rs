@@ -4,7 +4,8 @@ use std::io::{self, Write};
 
 use anyhow::{Context as _, Result, ensure};
 use ottla_cli_base::Reporting;
-use ottla_cli_base::consequences::{self, Loss, amount};
+use ottla_cli_base::confirm::Consent;
+use ottla_cli_base::consequences::{Loss, amount};
 use ottla_cli_base::dry_run::DryRun;
 use ottla_cli_base::output::{Report, counted, print};
 use ottla_cli_base::schedules::{self, Wanted};
@@ -26,6 +27,8 @@ pub(crate) struct Options {
     topic: String,
     #[command(flatten)]
     key: Key,
+    #[command(flatten)]
+    consent: Consent,
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]
@@ -70,12 +73,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
         amount(count, "waiting record")
     );
     let loss = Loss::Records.of(count, message);
+    let losses = Vec::from_iter((count != Some(0)).then_some(loss));
+    options.consent.obtain(losses, options.dry_run.is_on)?;
     if options.dry_run.is_on {
-        consequences::announce((count != Some(0)).then_some(loss));
         let change = format!("write a cancellation to every partition of {topic}");
         return options.dry_run.would(&change, options.reporting.format());
     }
-    consequences::record((count != Some(0)).then_some(loss));
     let cancellation = Record {
         timestamp_ms: 0,
         key: key.map(Vec::from),
