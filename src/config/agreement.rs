@@ -7,6 +7,7 @@
 //! reported.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use ottla_metadata::feature::Feature;
@@ -260,43 +261,50 @@ impl Holders {
         overrides
     }
 
-    /// Describes a topic with its effective values. Mirrors copy these values, so one node's
-    /// shorter default must not appear.
+    /// Describes the wanted settings of a topic with their effective values, sorted by name. Mirrors
+    /// copy these values, so one node's shorter default must not appear.
     pub fn topic_entries(
         &self,
         layers: &Layers<'_>,
         image: &MetadataImage,
         replication_factor: usize,
+        is_wanted: impl Fn(&str) -> bool,
     ) -> Vec<ConfigEntry> {
-        let mut agreed = self.topic_overrides(layers, image);
-        let mut entries = describe::topic_entries(layers, replication_factor);
-        for (entry, key) in entries
-            .iter_mut()
-            .zip(topic_keys::TOPIC_KEYS)
-            .filter(|(it, _)| it.source != ConfigSource::Topic)
-        {
-            if let Some(value) = agreed
-                .remove(&*entry.name)
-                .filter(|it| entry.value.as_ref() != Some(it))
-            {
-                (entry.value, entry.source) = (Some(value), ConfigSource::Static);
-                let winner = key.synonyms.first().map(|it| Synonym {
-                    name: it.broker.to_owned(),
-                    value: entry.value.clone(),
-                    source: entry.source,
-                });
-                entry.synonyms.splice(..0, winner);
+        let describe = |key: &topic_keys::TopicKey| {
+            let mut entry = describe::topic_entry(layers, key, replication_factor);
+            let default = deleting_defaults().find(|(_, name)| *name == key.key.name);
+            if let Some((name, _)) = default.filter(|_| entry.source != ConfigSource::Topic) {
+                let agreed = Some(self.value(layers, image, name));
+                if agreed != entry.value {
+                    (entry.value, entry.source) = (agreed, ConfigSource::Static);
+                    let winner = key.synonyms.first().map(|it| Synonym {
+                        name: it.broker.to_owned(),
+                        value: entry.value.clone(),
+                        source: entry.source,
+                    });
+                    entry.synonyms.splice(..0, winner);
+                }
             }
-        }
-        entries
+            entry
+        };
+        let keys = topic_keys::TOPIC_KEYS.iter();
+        keys.filter(|it| is_wanted(it.key.name))
+            .map(describe)
+            .collect()
     }
 }
 
 /// The broker settings that delete data and are defaults for topics, each with the name of its
 /// topic setting.
 pub fn deleting_defaults() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let deleting = SETTINGS.iter().filter(|(.., it)| *it != Safest::Own);
-    deleting.filter_map(|(name, ..)| Some((*name, topic_key(name)?.key.name)))
+    // Describing a topic needs these names, and finding them searches all topic settings.
+    static NAMES: LazyLock<Vec<(&str, &str)>> = LazyLock::new(|| {
+        let deleting = SETTINGS.iter().filter(|(.., it)| *it != Safest::Own);
+        deleting
+            .filter_map(|(name, ..)| Some((*name, topic_key(name)?.key.name)))
+            .collect()
+    });
+    NAMES.iter().copied()
 }
 
 /// The value that the node with these `layers` must use for a setting that is not specific to a

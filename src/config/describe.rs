@@ -44,26 +44,26 @@ pub struct Synonym {
     pub source: ConfigSource,
 }
 
-/// Describes every topic config, sorted by name.
-pub(crate) fn topic_entries(layers: &Layers<'_>, replication_factor: usize) -> Vec<ConfigEntry> {
-    let entry = |entry: &topic_keys::TopicKey| {
-        let (mut value, source) = layers.topic_value(entry);
-        if entry.key.name == topic_keys::MIN_INSYNC_REPLICAS.key.name {
-            value = Some(
-                topic::min_insync_replicas(layers)
-                    .of(replication_factor)
-                    .to_string(),
-            );
-        }
-        shown(
-            &entry.key,
-            value,
-            source,
-            layers.topic_answers(entry),
-            false,
-        )
-    };
-    topic_keys::TOPIC_KEYS.iter().map(entry).collect()
+pub(crate) fn topic_entry(
+    layers: &Layers<'_>,
+    entry: &topic_keys::TopicKey,
+    replication_factor: usize,
+) -> ConfigEntry {
+    let (mut value, source) = layers.topic_value(entry);
+    if entry.key.name == topic_keys::MIN_INSYNC_REPLICAS.key.name {
+        value = Some(
+            topic::min_insync_replicas(layers)
+                .of(replication_factor)
+                .to_string(),
+        );
+    }
+    shown(
+        &entry.key,
+        value,
+        source,
+        layers.topic_answers(entry),
+        false,
+    )
 }
 
 /// Describes every broker config, sorted by name.
@@ -308,7 +308,8 @@ mod tests {
             topic: Some(&topic),
             ..Layers::of_static(&fixed)
         };
-        let entries = topic_entries(&layers, 3);
+        let keys = topic_keys::TOPIC_KEYS.iter();
+        let entries: Vec<_> = keys.map(|key| topic_entry(&layers, key, 3)).collect();
         let by_name = |name| entries.iter().find(|entry| entry.name == name).unwrap();
         let retention = by_name("retention.ms");
         assert_eq!(retention.value.as_deref(), Some("3600000"));

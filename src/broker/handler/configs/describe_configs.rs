@@ -50,6 +50,7 @@ pub(crate) async fn handle<'r>(
             authorize_and_describe_resource(
                 cx,
                 &parse_resource(resource.resource_type, &resource.resource_name),
+                |name| asks_for(&resource, name),
             )
         } else if std::mem::replace(&mut has_activity, true) {
             Err((
@@ -96,32 +97,37 @@ fn resource_result(
         Ok(entries) => (ErrorCode::None, None, entries),
         Err((code, message)) => (code, message, Vec::new()),
     };
-    // A null list and an empty list both select all keys.
-    let keys = resource.configuration_keys.unwrap_or_default();
-    let is_wanted =
-        |entry: &ConfigEntry| keys.is_empty() || keys.iter().any(|key| **key == *entry.name);
     let configs = entries
         .into_iter()
-        .filter(is_wanted)
-        .map(|entry| config_response(entry, optional_fields));
+        .filter(|entry| asks_for(&resource, &entry.name))
+        .map(|entry| config_response(entry, optional_fields))
+        .collect();
     DescribeConfigsResult {
         error_code,
         error_message,
         resource_type: resource.resource_type,
         resource_name: resource.resource_name,
-        configs: configs.collect(),
+        configs,
     }
+}
+
+/// A null list and an empty list both select all keys.
+fn asks_for(resource: &DescribeConfigsResource<'_>, name: &str) -> bool {
+    let keys = resource.configuration_keys.as_deref().unwrap_or_default();
+    keys.is_empty() || keys.iter().any(|key| key == name)
 }
 
 type ErrorCodeAndMessage = (ErrorCode, Option<Cow<'static, str>>);
 
+/// A request can name thousands of topics, so their unwanted settings are not even built.
 fn authorize_and_describe_resource(
     cx: &Context,
     resource: &NamedResource,
+    is_wanted: impl Fn(&str) -> bool,
 ) -> Result<Vec<ConfigEntry>, ErrorCodeAndMessage> {
     check_access(cx, Operation::DescribeConfigs, resource).map_err(|code| (code, None))?;
     match resource {
-        NamedResource::Topic(name) => describe_topic(cx, name),
+        NamedResource::Topic(name) => describe_topic(cx, name, is_wanted),
         NamedResource::Broker(name) if name.is_empty() => Ok(cluster_defaults(cx)),
         NamedResource::Broker(name) => describe_broker(cx, name),
         NamedResource::Group(name) => describe_group(cx, name),
@@ -138,7 +144,11 @@ fn authorize_and_describe_resource(
     }
 }
 
-fn describe_topic(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCodeAndMessage> {
+fn describe_topic(
+    cx: &Context,
+    name: &str,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<Vec<ConfigEntry>, ErrorCodeAndMessage> {
     if let Err(error) = check_name(name) {
         let message = format!("Topic name is invalid: {error}");
         return Err((ErrorCode::InvalidTopicException, Some(message.into())));
@@ -151,7 +161,7 @@ fn describe_topic(cx: &Context, name: &str) -> Result<Vec<ConfigEntry>, ErrorCod
         .broker
         .config_layers(&image, image.topic_overrides(topic.id()));
     let holders = agreement::Holders::of_topic(cx.broker.id, &image, topic);
-    let mut entries = holders.topic_entries(&layers, &image, topic.replication_factor());
+    let mut entries = holders.topic_entries(&layers, &image, topic.replication_factor(), is_wanted);
     if image.inherits_durability(topic.id())
         && let Some(entry) = entries
             .iter_mut()

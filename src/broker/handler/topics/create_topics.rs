@@ -312,7 +312,7 @@ fn effective_configs(cx: &Context, created: &CreatedTopic) -> Vec<CreatableTopic
         None => agreement::Holders::ALL,
     };
     let entries = holders
-        .topic_entries(&layers, &image, replication_factor)
+        .topic_entries(&layers, &image, replication_factor, |_| true)
         .into_iter();
     let shown = entries.map(|entry| CreatableTopicConfigs {
         name: entry.name.into(),
