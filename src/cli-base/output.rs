@@ -118,6 +118,12 @@ impl Write for Stdout {
         self.0.write(bytes)
     }
 
+    /// JSON is written in dozens of small pieces for each record.
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.0.write_all(bytes)
+    }
+
     fn flush(&mut self) -> io::Result<()> {
         self.0.flush()
     }

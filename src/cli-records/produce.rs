@@ -8,6 +8,7 @@ mod framing;
 mod input;
 mod json;
 mod lines;
+mod names;
 mod partitioner;
 mod progress;
 mod queue;

@@ -3,9 +3,14 @@
 //! A value that is sent as JSON must keep its text: `serde_json::Value` would round long numbers
 //! and drop a repeated name.
 
+use std::borrow::Cow;
+
 use anyhow::{Result, anyhow, bail};
 use serde::de::IgnoredAny;
 use serde_json::Value;
+
+/// `ottla consume --json` prints up to this many.
+const USUAL_MEMBER_COUNT: usize = 11;
 
 /// The text of one valid JSON value.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +43,10 @@ impl<'a> Raw<'a> {
         }
     }
 
+    pub fn as_str(self) -> &'a str {
+        self.0
+    }
+
     pub fn as_bytes(self) -> &'a [u8] {
         self.0.as_bytes()
     }
@@ -51,26 +60,37 @@ impl<'a> Raw<'a> {
     }
 
     /// The names and values of an object in their order, or `None` for another kind of value.
-    pub fn members(self) -> Option<impl Iterator<Item = (String, Self)>> {
-        let mut parts = split(self.0.strip_prefix('{')?);
-        // A name that cannot be decoded is not a known name, so its raw text is good enough.
-        let name = |raw: Self| raw.text().unwrap_or_else(|_| raw.0.to_owned());
+    pub fn members(self) -> Option<impl Iterator<Item = (Cow<'a, str>, Self)>> {
+        let mut rest = after_token(self.0, '{')?;
         Some(std::iter::from_fn(move || {
-            Some((name(parts.next()?), parts.next()?))
+            let (name, value, after) = first_member(rest)?;
+            rest = after_token(after, ',').unwrap_or_default();
+            Some((name, value))
         }))
     }
 
     /// The elements of an array, or `None` for another kind of value.
     pub fn elements(self) -> Option<impl Iterator<Item = Self>> {
-        self.0.strip_prefix('[').map(split)
+        let mut rest = after_token(self.0, '[')?;
+        Some(std::iter::from_fn(move || {
+            let (element, after) = first_value(rest)?;
+            rest = after_token(after, ',').unwrap_or_default();
+            Some(element)
+        }))
     }
 
     /// The content of a string, or the JSON text of any other value without the white space between
     /// its tokens.
-    pub fn text(self) -> Result<String> {
-        if self.is_string() {
-            return serde_json::from_str(self.0)
-                .map_err(|_| anyhow!("a `\\u` escape is half of a surrogate pair"));
+    pub fn text(self) -> Result<Cow<'a, str>> {
+        if let Some(content) = self.0.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+            if !content.contains('\\') {
+                return Ok(content.into());
+            }
+            let unescaped = serde_json::from_str(self.0).map(Cow::Owned);
+            return unescaped.map_err(|_| anyhow!("a `\\u` escape is half of a surrogate pair"));
+        }
+        if !self.0.starts_with(['{', '[']) {
+            return Ok(self.0.into());
         }
         let mut is_in_string = false;
         let mut is_escaped = false;
@@ -95,7 +115,7 @@ impl<'a> Raw<'a> {
             };
             let unescaped = string.0.contains('\\').then(|| string.text());
             match unescaped {
-                Some(Ok(text)) => compact.push_str(&Value::String(text).to_string()),
+                Some(Ok(text)) => compact.push_str(&Value::from(text).to_string()),
                 _ => compact.push_str(string.0),
             }
             rest = after;
@@ -103,18 +123,43 @@ impl<'a> Raw<'a> {
     }
 }
 
-/// The values that precede the closing bracket in valid JSON. The names of an object count as
-/// values.
-fn split(mut rest: &str) -> impl Iterator<Item = Raw<'_>> {
-    std::iter::from_fn(move || {
-        rest = rest.trim_start_matches([' ', '\t', '\r', '\n', ',', ':']);
-        if rest.starts_with(['}', ']']) {
-            return None;
+/// What `convert` makes of each name and value, or `None` unless `text` is exactly one valid object. This
+/// checks and splits the text in one pass.
+pub fn members_of<'a, T>(
+    text: &'a str,
+    mut convert: impl FnMut(Cow<'a, str>, Raw<'a>) -> T,
+) -> Option<Vec<T>> {
+    let mut members = Vec::with_capacity(USUAL_MEMBER_COUNT);
+    let mut rest = after_token(text, '{')?;
+    loop {
+        if let Some(end) = after_token(rest, '}') {
+            return end.is_empty().then_some(members);
         }
-        let (part, after) = first_value(rest)?;
+        if !members.is_empty() {
+            rest = after_token(rest, ',')?;
+        }
+        let (name, value, after) = first_member(rest)?;
+        members.push(convert(name, value));
         rest = after;
-        Some(part)
-    })
+    }
+}
+
+/// The name and the value with which `text` starts, and what follows them.
+fn first_member(text: &str) -> Option<(Cow<'_, str>, Raw<'_>, &str)> {
+    let (name, after_name) = first_value(text).filter(|(name, _)| name.is_string())?;
+    let (value, after) = first_value(after_token(after_name, ':')?)?;
+    // A name that cannot be decoded is not a known name, so its raw text is good enough.
+    Some((name.text().unwrap_or(Cow::Borrowed(name.0)), value, after))
+}
+
+/// What follows `token` and the white space around it, if `text` starts with them.
+fn after_token(text: &str, token: char) -> Option<&str> {
+    without_space(text).strip_prefix(token).map(without_space)
+}
+
+fn without_space(text: &str) -> &str {
+    let is_space = |byte: &u8| matches!(byte, b' ' | b'\t' | b'\r' | b'\n');
+    &text[text.bytes().take_while(is_space).count()..]
 }
 
 /// The value with which `text` starts, and what follows it.
@@ -134,7 +179,8 @@ mod tests {
         let text = br#"{ "b" : {"n": 12345678901234567890123, "s": "a \" b\\", "x": 1.10},
             "a":1e3, "a": [ true , null ], "\u0063": "\u00fc" }"#;
         let members = Raw::parse(text, 1).unwrap().members().unwrap();
-        let shown = |(name, raw): (String, Raw<'_>)| format!("{name}={}", raw.text().unwrap());
+        let shown =
+            |(name, raw): (Cow<'_, str>, Raw<'_>)| format!("{name}={}", raw.text().unwrap());
         assert_eq!(
             members.map(shown).collect::<Vec<_>>(),
             [
@@ -144,6 +190,26 @@ mod tests {
                 "c=\u{fc}"
             ]
         );
+    }
+
+    /// The splitter must accept exactly the objects that serde accepts.
+    #[test]
+    fn every_small_change_of_an_object_is_judged_as_serde_judges_it() {
+        let object = r#"{ "a":1, "b" :[true,{}],"c":"\"","d":null}"#;
+        for at in 0..=object.len() {
+            let (start, end) = object.split_at(at);
+            for inserted in [
+                "", " ", ",", ":", "{", "}", "[", "]", "\"", "1", "x", "\x0c", "\n",
+            ] {
+                for text in [end, end.get(1..).unwrap_or_default(), ""]
+                    .map(|end| format!("{start}{inserted}{end}"))
+                {
+                    let is_object =
+                        serde_json::from_str::<Value>(&text).is_ok_and(|it| it.is_object());
+                    assert_eq!(members_of(&text, |_, _| ()).is_some(), is_object, "{text}");
+                }
+            }
+        }
     }
 
     #[test]

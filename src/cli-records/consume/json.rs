@@ -3,6 +3,7 @@
 //! Keys and values are printed as text if they are valid UTF-8, and otherwise as base64 under a
 //! different field name, so no byte is lost or replaced.
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 
 use base64::Engine;
@@ -131,17 +132,17 @@ impl<'a> ContentJson<'a> {
 
 #[derive(Serialize)]
 struct HeaderJson<'a> {
-    key: String,
+    key: Cow<'a, str>,
     value: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
 }
 
 impl<'a> HeaderJson<'a> {
-    fn new(name: &[u8], value: Option<&'a [u8]>) -> Self {
+    fn new(name: &'a [u8], value: Option<&'a [u8]>) -> Self {
         let (value, value_base64) = text_or_base64(value);
         Self {
-            key: String::from_utf8_lossy(name).into_owned(),
+            key: String::from_utf8_lossy(name),
             value,
             value_base64,
         }

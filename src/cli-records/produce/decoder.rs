@@ -57,7 +57,7 @@ pub(super) struct Decoding {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Entry {
     Text(Vec<u8>),
-    Record(Box<Given>),
+    Record(Given),
 }
 
 /// Entries in input order, and the warnings to print before they are sent.
@@ -126,20 +126,26 @@ impl Decoder {
         std::mem::take(&mut self.decoded)
     }
 
-    pub(super) fn line(&mut self, line: Vec<u8>) -> Result<()> {
+    pub(super) fn line(&mut self, line: &[u8]) -> Result<()> {
         let mut frames = Vec::new();
         match self.format {
             Some(Format::Text) => self.text(line),
             Some(Format::Json) => {
-                let fed = self.framer.feed(&line, &mut frames);
-                frames.iter().try_for_each(|frame| self.record(frame))?;
+                if let Some((object, number)) = self.framer.whole_line(line) {
+                    return self.record(&object, number);
+                }
+                let fed = self.framer.feed(line, &mut frames);
+                for frame in &frames {
+                    let fields = Fields::of(Raw::parse(&frame.text, frame.line)?);
+                    self.record(&fields.context("expected an object")?, frame.line)?;
+                }
                 fed
             }
             None => {
-                let is_json = self.framer.feed(&line, &mut frames).is_ok();
-                let may_go_on = self.framer.is_open() || is_blank(&line);
-                self.held_bytes += line.len() + size_of_val(&line);
-                self.held.push(line);
+                let is_json = self.framer.feed(line, &mut frames).is_ok();
+                let may_go_on = self.framer.is_open() || is_blank(line);
+                self.held_bytes += line.len() + size_of::<Vec<u8>>();
+                self.held.push(line.to_vec());
                 if is_json && frames.is_empty() && may_go_on && self.held_bytes < HELD_BYTES_MAX {
                     return Ok(());
                 }
@@ -195,17 +201,17 @@ impl Decoder {
             let line = first.map_or(1, |frame| frame.line);
             self.warn(Doubt::SentAsText, || sent_as_text(line));
         }
-        held.into_iter().try_for_each(|line| self.line(line))
+        held.iter().try_for_each(|line| self.line(line))
     }
 
-    fn text(&mut self, line: Vec<u8>) -> Result<()> {
+    fn text(&mut self, line: &[u8]) -> Result<()> {
         debug_assert_eq!(self.format, Some(Format::Text));
         self.text_lines += 1;
         let number = self.text_lines;
         if self.decoding.format.is_none() && line.iter().any(|byte| b"{\"".contains(byte)) {
-            let has_key = names_key(&line);
-            let has_value = names_value(&line);
-            if has_key && has_value && is_record(&line) {
+            let has_key = names_key(line);
+            let has_value = names_value(line);
+            if has_key && has_value && is_record(line) {
                 bail!(
                     "line {number} is a JSON record, but the input is read as text because of {}: {CHOICE}",
                     if self.decoding.has_key_separator {
@@ -220,9 +226,9 @@ impl Decoder {
             }
         }
         if let Some(schemas) = self.decoding.schemas.clone() {
-            return self.values(&schemas, &line, number);
+            return self.values(&schemas, line, number);
         }
-        self.decoded.entries.push(Entry::Text(line));
+        self.decoded.entries.push(Entry::Text(line.to_vec()));
         Ok(())
     }
 
@@ -250,9 +256,7 @@ impl Decoder {
             .line(text, &mut doubt)
             .with_context(|| format!("line {line}"))?;
         self.warn_of_time(doubt, line);
-        self.decoded
-            .entries
-            .extend(given.map(|given| Entry::Record(Box::new(given))));
+        self.decoded.entries.extend(given.map(Entry::Record));
         Ok(())
     }
 
@@ -262,15 +266,13 @@ impl Decoder {
         }
     }
 
-    fn record(&mut self, frame: &Frame) -> Result<()> {
+    fn record(&mut self, fields: &Fields<'_>, line: usize) -> Result<()> {
         debug_assert_eq!(self.format, Some(Format::Json));
-        let line = frame.line;
-        let fields = Fields::of(Raw::parse(&frame.text, line)?).context("expected an object")?;
         let given = fields
             .record(self.decoding.default_key.as_deref())
             .and_then(|given| self.check_partition(&given).map(|()| given))
             .with_context(|| format!("line {line}"))?;
-        if let Some(names) = unknown(&fields) {
+        if let Some(names) = unknown(fields) {
             self.warn(Doubt::UnknownFields, || {
                 format!("line {line}: fields that are not part of a record are not sent: {names}")
             });
@@ -304,9 +306,9 @@ impl Decoder {
             });
         }
         let given = self
-            .encoded(given, &fields, line)
+            .encoded(given, fields, line)
             .with_context(|| format!("line {line}"))?;
-        self.decoded.entries.push(Entry::Record(Box::new(given)));
+        self.decoded.entries.push(Entry::Record(given));
         Ok(())
     }
 
@@ -374,7 +376,8 @@ fn has_replaced_bytes(given: &Given) -> bool {
         .chain(headers)
         .flatten();
     fields.any(|bytes| {
-        str::from_utf8(bytes).is_ok_and(|text| text.contains(char::REPLACEMENT_CHARACTER))
+        !bytes.is_ascii()
+            && str::from_utf8(bytes).is_ok_and(|text| text.contains(char::REPLACEMENT_CHARACTER))
     })
 }
 
@@ -432,7 +435,7 @@ mod tests {
     fn decode_with(decoding: Decoding, text: &str) -> Result<Decoded> {
         let mut decoder = Decoder::new(decoding);
         for line in text.lines() {
-            decoder.line(line.into())?;
+            decoder.line(line.as_bytes())?;
         }
         decoder.finish()?;
         Ok(decoder.take())
@@ -443,11 +446,11 @@ mod tests {
     }
 
     fn record(key: &str, value: &str) -> Entry {
-        Entry::Record(Box::new(Given {
+        Entry::Record(Given {
             key: Some(key.into()),
             value: Some(value.into()),
             ..Given::default()
-        }))
+        })
     }
 
     fn lines(text: &str) -> Vec<Entry> {

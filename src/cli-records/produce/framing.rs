@@ -1,9 +1,11 @@
 //! Finds the JSON objects in a stream of lines (pure).
 //!
 //! A line may hold one object or several, an object may span many lines, and the objects may be the
-//! elements of an array. This file only finds where an object ends. `object` checks its syntax.
+//! elements of an array. This file finds where an object ends, and `object` checks its syntax.
 
 use anyhow::{Result, bail};
+
+use super::json::Fields;
 
 /// The separators allowed between objects: white space, commas, the separator of RFC 7464, the DOS
 /// end-of-file mark, the byte-order mark of an appended file, and Unicode's line ends.
@@ -57,6 +59,18 @@ impl Framer {
     /// Whether an object or an array is incomplete.
     pub(super) fn is_open(&self) -> bool {
         self.object.is_some() || self.array.is_some()
+    }
+
+    /// Takes a line that holds one valid object and nothing else, and returns that with the line's
+    /// number. Most lines are of this kind, and need no search for the object's end.
+    pub(super) fn whole_line<'a>(&mut self, text: &'a [u8]) -> Option<(Fields<'a>, usize)> {
+        let is_enclosed = matches!(text, [b'{', .., b'}']);
+        if self.object.is_some() || !is_enclosed || text.contains(&b'\r') {
+            return None;
+        }
+        let object = Fields::of_text(str::from_utf8(text).ok()?)?;
+        self.line += 1;
+        Some((object, self.line))
     }
 
     /// Adds the objects that end in `text` to `frames`. A carriage return in `text` ends a line

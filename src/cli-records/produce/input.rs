@@ -13,6 +13,7 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
 use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
@@ -103,13 +104,19 @@ pub(super) fn read(
     files: Vec<PathBuf>,
     ends: Ends,
     decoding: Decoding,
-) -> mpsc::Receiver<Result<Chunk>> {
+) -> mpsc::Receiver<Result<Arc<Chunk>>> {
     let (chunks, receiver) = mpsc::channel(CHUNKS_AHEAD);
     let given = ottla_cli_base::embedded::input();
     // Use a thread rather than a task. Nothing joins this thread, so a blocked read cannot delay
     // the exit.
     std::thread::spawn(move || {
-        let sink = &mut |chunk| {
+        // This thread frees the chunks too. The sender would have to wait for the lock of this thread's
+        // heap, for every key and value.
+        let mut lent = Vec::new();
+        let sink = &mut |chunk: Chunk| {
+            let chunk = Arc::new(chunk);
+            lent.retain(|it| Arc::strong_count(it) > 1);
+            lent.push(chunk.clone());
             let sent = chunks.blocking_send(Ok(chunk));
             sent.ok().context("the sender has stopped")
         };
@@ -214,8 +221,10 @@ fn records<R: Read>(
     };
     let mut size: usize = 0;
     let mut is_first = true;
+    let mut line = Vec::new();
     loop {
-        let mut line = Vec::new();
+        line.clear();
+        line.shrink_to(CHUNK_SIZE_MAX);
         let mut limited = input.by_ref().take(LINE_MIB_MAX << 20);
         let read = limited.read_until(delimiter, &mut line)?;
         if limited.limit() == 0 {
@@ -241,7 +250,7 @@ fn records<R: Read>(
             );
         } else {
             is_first = false;
-            decoder.line(line)?;
+            decoder.line(&line)?;
         }
         // Inside a JSON value, wait for the rest of it, which may turn out to be invalid.
         let would_wait = input.buffer().is_empty() && !decoder.is_inside_value();

@@ -6,36 +6,41 @@
 //! - A value that is missing is an error and not a tombstone, because a misspelt name would
 //!   otherwise delete a key.
 
+use std::borrow::Cow;
+
 use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use ottla_encoding::object::Raw;
+use ottla_encoding::object::{Raw, members_of};
 use ottla_storage::time::WallMillis;
 
 use ottla_cli_base::value::absolute_moment_ms;
 
+use super::names::{Name, Names};
+
 /// The fields in which consumers print a record's origin.
-const ORIGIN: [&str; 7] = [
-    "topic",
-    "partition",
-    "offset",
-    "leader_epoch",
-    "timestamp_type",
-    "tstype",
-    "broker",
-];
-const KEY: [&str; 2] = ["key", "key_base64"];
-const VALUE: [&str; 3] = ["value", "value_base64", "payload"];
-const OTHERS: [&str; 3] = ["headers", "timestamp", "ts"];
+const ORIGIN: Names = Names::of(&[
+    Name::Topic,
+    Name::Partition,
+    Name::Offset,
+    Name::LeaderEpoch,
+    Name::TimestampType,
+    Name::Tstype,
+    Name::Broker,
+]);
+const KEY: Names = Names::of(&[Name::Key, Name::KeyBase64]);
+const VALUE: Names = Names::of(&[Name::Value, Name::ValueBase64, Name::Payload]);
+const TIME: Names = Names::of(&[Name::Timestamp, Name::Ts]);
 /// The fields that `--decode` adds.
-const DECODED: [&str; 6] = [
-    "key_decoded",
-    "key_schema",
-    "key_error",
-    "value_decoded",
-    "value_schema",
-    "value_error",
-];
+const DECODED: Names = Names::of(&[
+    Name::KeyDecoded,
+    Name::KeySchema,
+    Name::KeyError,
+    Name::ValueDecoded,
+    Name::ValueSchema,
+    Name::ValueError,
+]);
+const UNKNOWN: Names = Names::of(&[Name::OfHeader, Name::Other]);
 
 /// As milliseconds, these numbers are in January 1970. As seconds, they are between 2001 and 2286.
 const LIKELY_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
@@ -68,28 +73,50 @@ pub(super) enum Likeness {
     Data,
 }
 
-/// The fields of an object. The case of their names does not matter, since PowerShell capitalises
-/// them.
-pub(super) struct Fields<'a>(Vec<(String, Raw<'a>)>);
+/// The fields of an object.
+pub(super) struct Fields<'a> {
+    all: Vec<Field<'a>>,
+    present: Names,
+}
+
+struct Field<'a> {
+    name: Name,
+    spelling: Cow<'a, str>,
+    raw: Raw<'a>,
+}
 
 impl<'a> Fields<'a> {
     /// Returns `None` if `raw` is not an object.
     pub(super) fn of(raw: Raw<'a>) -> Option<Self> {
-        Some(Self(raw.members()?.collect()))
+        Self::of_text(raw.as_str())
+    }
+
+    /// Returns `None` unless `text` is one valid object.
+    pub(super) fn of_text(text: &'a str) -> Option<Self> {
+        let mut present = Names::default();
+        let all = members_of(text, |spelling, raw| {
+            let name = Name::of(&spelling);
+            present.add(name);
+            Field {
+                name,
+                spelling,
+                raw,
+            }
+        })?;
+        Some(Self { all, present })
     }
 
     pub(super) fn likeness(&self) -> Likeness {
-        let has_key = self.has(&KEY);
-        let has_value = self.has(&VALUE);
-        let is_known = self.unknown().next().is_none();
+        let has_key = self.has(KEY);
+        let has_value = self.has(VALUE);
         // `{"value":21.5}` and `{"timestamp":..., "value":"open"}` are more likely measurements
         // than records without a key.
-        let mut values = self.named(&["value", "value_base64"]);
+        let mut values = self.named(Names::of(&[Name::Value, Name::ValueBase64]));
         let has_text =
-            values.any(|(_, raw)| raw.is_string()) && !self.has(&["topic", "timestamp", "ts"]);
+            values.any(|it| it.raw.is_string()) && !self.has(Name::Topic) && !self.has(TIME);
         if self.is_consumed() {
             Likeness::Consumed
-        } else if is_known && (has_key || has_text) {
+        } else if !self.has(UNKNOWN) && (has_key || has_text) {
             Likeness::Written
         } else if has_key && has_value {
             Likeness::Ambiguous
@@ -100,24 +127,24 @@ impl<'a> Fields<'a> {
 
     /// The field names that are not part of the record format.
     pub(super) fn unknown(&self) -> impl Iterator<Item = &str> {
-        let names = self.0.iter().map(|(name, _)| name.as_str());
-        let known: [&[&str]; 5] = [&DECODED, &ORIGIN, &KEY, &VALUE, &OTHERS];
-        names.filter(move |name| !known.iter().any(|known| is_among(name, known)))
+        self.named(UNKNOWN).map(|it| &*it.spelling)
     }
 
     /// `default_key` is used if the object has no field for the key.
     pub(super) fn record(&self, default_key: Option<&[u8]>) -> Result<Given> {
         // rpk omits the value of a tombstone.
-        let may_omit = self.is_consumed()
-            && !self.has(&DECODED)
-            && self.has(&["partition"])
-            && self.has(&["timestamp"])
-            && self.unknown().next().is_none();
-        if !self.has(&VALUE) && !may_omit {
+        let may_omit = || {
+            self.is_consumed()
+                && !self.has(DECODED)
+                && self.has(Name::Partition)
+                && self.has(Name::Timestamp)
+                && !self.has(UNKNOWN)
+        };
+        if !self.has(VALUE) && !may_omit() {
             bail!("the record has no field `value`; write `\"value\": null` for a tombstone");
         }
-        let key = if self.has(&KEY) {
-            self.bytes(&["key"], "key_base64")?
+        let key = if self.has(KEY) {
+            self.bytes(Name::Key, Name::KeyBase64)?
         } else {
             default_key.map(<[u8]>::to_vec)
         };
@@ -125,19 +152,19 @@ impl<'a> Fields<'a> {
             partition: self.partition()?,
             timestamp: self.timestamp()?,
             key,
-            value: self.bytes(&["value", "payload"], "value_base64")?,
+            value: self.bytes(Names::of(&[Name::Value, Name::Payload]), Name::ValueBase64)?,
             headers: self.headers().context("`headers`")?,
         })
     }
 
     /// The decoded form of the `key` or the `value`, if `--decode` has added one.
     pub(super) fn decoded(&self, side: &str) -> Option<Raw<'a>> {
-        let mut all = self.0.iter();
-        let is_wanted = |name: &str| {
-            name.split_once('_')
-                .is_some_and(|(start, end)| is_among(start, &[side]) && is_among(end, &["decoded"]))
+        let name = if side == "key" {
+            Name::KeyDecoded
+        } else {
+            Name::ValueDecoded
         };
-        all.find(|(name, _)| is_wanted(name)).map(|(_, raw)| *raw)
+        self.named(name).next().map(|it| it.raw)
     }
 
     /// Returns the JSON to encode for the `key` or the `value`, or `None` if the field's content is
@@ -145,7 +172,7 @@ impl<'a> Fields<'a> {
     /// means a string.
     pub(super) fn json_to_encode(&self, side: &str) -> Option<&'a [u8]> {
         let written = || {
-            self.get(&[side])
+            self.get(Name::of(side))
                 .ok()?
                 .filter(|raw| raw.is_string() && !self.is_consumed())
         };
@@ -153,41 +180,52 @@ impl<'a> Fields<'a> {
     }
 
     fn is_consumed(&self) -> bool {
-        self.named(&ORIGIN).count() >= 2
-            && self.has(&["offset", "leader_epoch", "tstype"])
-            && (self.has(&KEY) || self.has(&VALUE) || self.has(&["timestamp_type"]))
+        self.named(ORIGIN).nth(1).is_some()
+            && self.has(Names::of(&[Name::Offset, Name::LeaderEpoch, Name::Tstype]))
+            && (self.has(KEY) || self.has(VALUE) || self.has(Name::TimestampType))
     }
 
-    fn named(&self, names: &[&str]) -> impl Iterator<Item = &(String, Raw<'a>)> {
-        self.0.iter().filter(|(name, _)| is_among(name, names))
+    fn named(&self, names: impl Into<Names>) -> impl Iterator<Item = &Field<'a>> {
+        let names = names.into();
+        let candidates = if self.has(names) { &self.all[..] } else { &[] };
+        candidates
+            .iter()
+            .filter(move |it| names.overlaps(it.name.into()))
     }
 
-    fn has(&self, names: &[&str]) -> bool {
-        self.named(names).next().is_some()
+    fn has(&self, names: impl Into<Names>) -> bool {
+        self.present.overlaps(names.into())
     }
 
     /// The field that has one of these names, unless it is absent or null.
-    fn get(&self, names: &[&str]) -> Result<Option<Raw<'a>>> {
+    fn get(&self, names: impl Into<Names>) -> Result<Option<Raw<'a>>> {
         let mut found = self.named(names);
         match (found.next(), found.next()) {
-            (Some((first, _)), Some((second, _))) => {
-                bail!("the object has both `{first}` and `{second}`; keep one of them")
+            (Some(first), Some(second)) => {
+                bail!(
+                    "the object has both `{}` and `{}`; keep one of them",
+                    first.spelling,
+                    second.spelling
+                )
             }
-            (found, _) => Ok(found.map(|(_, raw)| *raw).filter(|raw| !raw.is_null())),
+            (found, _) => Ok(found.map(|it| it.raw).filter(|raw| !raw.is_null())),
         }
     }
 
-    fn bytes(&self, plain: &[&str], encoded: &str) -> Result<Option<Vec<u8>>> {
-        match (self.get(plain)?, self.get(&[encoded])?) {
+    fn bytes(&self, plain: impl Into<Names>, encoded: Name) -> Result<Option<Vec<u8>>> {
+        let label = if encoded == Name::KeyBase64 {
+            "key_base64"
+        } else {
+            "value_base64"
+        };
+        match (self.get(plain)?, self.get(encoded)?) {
             (Some(_), Some(_)) => {
-                bail!(
-                    "the object has both `{encoded}` and the same field as text; keep one of them"
-                )
+                bail!("the object has both `{label}` and the same field as text; keep one of them")
             }
             (plain, None) => plain.map_or(Ok(None), nullable),
             (None, Some(raw)) => {
-                let decoded = BASE64_STANDARD.decode(raw.text()?);
-                let decoded = decoded.with_context(|| format!("`{encoded}` is not base64"))?;
+                let decoded = BASE64_STANDARD.decode(&*raw.text()?);
+                let decoded = decoded.with_context(|| format!("`{label}` is not base64"))?;
                 Ok(Some(decoded))
             }
         }
@@ -195,7 +233,7 @@ impl<'a> Fields<'a> {
 
     /// A negative number means that there is none, as in Kafka's clients.
     fn partition(&self) -> Result<Option<i32>> {
-        let Some(text) = self.get(&["partition"])?.map(Raw::text).transpose()? else {
+        let Some(text) = self.get(Name::Partition)?.map(Raw::text).transpose()? else {
             return Ok(None);
         };
         let number = whole(&text).and_then(|number| i32::try_from(number).ok());
@@ -204,12 +242,12 @@ impl<'a> Fields<'a> {
     }
 
     fn timestamp(&self) -> Result<Option<WallMillis>> {
-        let Some(text) = self.get(&["timestamp", "ts"])?.map(Raw::text).transpose()? else {
+        let Some(text) = self.get(TIME)?.map(Raw::text).transpose()? else {
             return Ok(None);
         };
         let ms = match whole(&text) {
             // A copy keeps whatever timestamp the original has.
-            Some(ms) if self.is_consumed() || !has_another_unit(ms) => ms,
+            Some(ms) if !has_another_unit(ms) || self.is_consumed() => ms,
             Some(_) => bail!("the timestamp {text} is not in milliseconds since 1970"),
             None => absolute_moment_ms(&text)
                 .map_err(|reason| anyhow!("the timestamp `{text}`: {reason}"))?,
@@ -218,11 +256,12 @@ impl<'a> Fields<'a> {
     }
 
     fn headers(&self) -> Result<Vec<Header>> {
-        let Some(raw) = self.get(&["headers"])? else {
+        let Some(raw) = self.get(Name::Headers)? else {
             return Ok(Vec::new());
         };
         if let Some(members) = raw.members() {
-            let header = |(name, raw): (String, _)| Ok((name.into_bytes(), nullable(raw)?));
+            let header =
+                |(name, raw): (Cow<'_, str>, _)| Ok((name.into_owned().into(), nullable(raw)?));
             return members.map(header).collect();
         }
         let elements: Vec<_> = raw.elements().context(HEADER_FORMS)?.collect();
@@ -232,8 +271,9 @@ impl<'a> Fields<'a> {
             && self.is_consumed()
             && pairs.iter().all(|[name, _]| name.is_string())
         {
-            let header =
-                |[name, value]: &[Raw<'_>; 2]| Ok((name.text()?.into(), nullable(*value)?));
+            let header = |[name, value]: &[Raw<'_>; 2]| {
+                Ok((name.text()?.into_owned().into(), nullable(*value)?))
+            };
             return pairs.iter().map(header).collect();
         }
         elements.into_iter().map(header).collect()
@@ -249,27 +289,30 @@ pub(super) fn has_another_unit(ms: i64) -> bool {
 
 fn header(raw: Raw<'_>) -> Result<Header> {
     let fields = Fields::of(raw).context(HEADER_FORMS)?;
-    let known = fields.named(&["key", "name", "value", "value_base64"]);
-    if known.count() < fields.0.len() {
+    let known = fields.named(Names::of(&[
+        Name::Key,
+        Name::OfHeader,
+        Name::Value,
+        Name::ValueBase64,
+    ]));
+    if known.count() < fields.all.len() {
         bail!(HEADER_FORMS);
     }
-    let name = fields.get(&["key", "name"])?.context(HEADER_FORMS)?;
-    let value = fields.bytes(&["value"], "value_base64")?;
-    Ok((name.text()?.into_bytes(), value))
+    let name = fields
+        .get(Names::of(&[Name::Key, Name::OfHeader]))?
+        .context(HEADER_FORMS)?;
+    let value = fields.bytes(Name::Value, Name::ValueBase64)?;
+    Ok((name.text()?.into_owned().into(), value))
 }
 
 fn nullable(raw: Raw<'_>) -> Result<Option<Vec<u8>>> {
     let text = (!raw.is_null()).then(|| raw.text()).transpose()?;
-    Ok(text.map(String::into_bytes))
+    Ok(text.map(|it| it.into_owned().into()))
 }
 
 /// Tools that keep all numbers as floats write `3.0` for 3.
 fn whole(text: &str) -> Option<i64> {
     text.strip_suffix(".0").unwrap_or(text).parse().ok()
-}
-
-fn is_among(name: &str, names: &[&str]) -> bool {
-    names.iter().any(|one| one.eq_ignore_ascii_case(name))
 }
 
 #[cfg(test)]

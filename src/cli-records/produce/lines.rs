@@ -1,5 +1,7 @@
 //! The source of `ottla produce`: each entry of the input becomes a record.
 
+use std::sync::Arc;
+
 use anyhow::{Context, Result};
 use ottla_cli_base::say;
 use ottla_storage::batch::NewRecord;
@@ -14,7 +16,7 @@ use super::sender::{Sender, Source};
 use super::unencoded::Unencoded;
 
 pub(super) struct Lines {
-    pub(super) input: mpsc::Receiver<Result<Chunk>>,
+    pub(super) input: mpsc::Receiver<Result<Arc<Chunk>>>,
     pub(super) parsing: Parsing,
     /// Added to every record.
     pub(super) headers: Vec<Header>,
@@ -40,15 +42,15 @@ pub(super) enum Placement {
 }
 
 impl Source for Lines {
-    type Chunk = Chunk;
+    type Chunk = Arc<Chunk>;
     const BUFFERED_SIZE_MAX: usize = 64 << 20;
 
-    async fn next(&mut self) -> Option<Chunk> {
+    async fn next(&mut self) -> Option<Arc<Chunk>> {
         let chunk = self.input.recv().await?;
         chunk.map_err(|error| self.failure = Some(error)).ok()
     }
 
-    fn feed(&mut self, chunk: Chunk, sender: &mut Sender) -> Result<()> {
+    fn feed(&mut self, chunk: Arc<Chunk>, sender: &mut Sender) -> Result<()> {
         self.review(&chunk);
         let now = clock::mono();
         let timestamp = clock::wall();

@@ -2,6 +2,8 @@
 //!
 //! A fault anywhere in the body refuses the whole request, before any record is written.
 
+use std::borrow::Cow;
+
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use ottla_encoding::object::Raw;
@@ -39,15 +41,15 @@ pub(super) struct Content {
 }
 
 /// The members of an object. A null counts as missing.
-struct Members<'a>(Vec<(String, Raw<'a>)>);
+struct Members<'a>(Vec<(Cow<'a, str>, Raw<'a>)>);
 
 impl<'a> Members<'a> {
     fn of(raw: Raw<'a>, what: &str, known: &[&str]) -> Result<Self, Refusal> {
         let given = raw.members();
         let given = given.ok_or_else(|| invalid(format!("{what} must be a JSON object.")))?;
-        let mut members: Vec<(String, _)> = Vec::new();
+        let mut members: Vec<(Cow<'a, str>, _)> = Vec::new();
         for (name, value) in given {
-            if !known.contains(&name.as_str()) {
+            if !known.contains(&&*name) {
                 return Err(invalid(format!(
                     "{what} has the unknown member `{name:.100}`: use only {}.",
                     known.join(", ")
