@@ -53,7 +53,9 @@ impl<'a> Executor<'a> {
         for step in steps {
             let outcome = match &step.action {
                 Action::SetPassword(_) => self.read_password(&step.id),
-                _ if steps.iter().any(|earlier| creates_target(step, earlier)) => Ok(()),
+                Action::CreateTopic(topic) if is_target_created(step, &topic.settings, steps) => {
+                    Ok(())
+                }
                 _ => self.send(cluster, step, true).await,
             };
             let Err(error) = outcome else {
@@ -229,16 +231,16 @@ impl<'a> Executor<'a> {
     }
 }
 
-/// Whether `earlier` creates the target of the schedule topic that `step` creates. The cluster cannot
-/// validate such a step in advance.
-fn creates_target(step: &Step, earlier: &Step) -> bool {
-    match (&step.action, &earlier.action, &earlier.id) {
-        (Action::CreateTopic(topic), Action::CreateTopic(_), Id::Topic(name)) => {
-            step.id != earlier.id
-                && ottla_metadata::schedules::target_in(&topic.settings) == Some(name)
-        }
-        _ => false,
-    }
+/// Whether `step` creates a schedule topic with these settings, and another step creates its target.
+/// The cluster cannot validate such a step in advance.
+fn is_target_created(step: &Step, settings: &ottla_metadata::Overrides, steps: &[Step]) -> bool {
+    let Some(target) = ottla_metadata::schedules::target_in(settings) else {
+        return false;
+    };
+    let id = Id::Topic(target.to_owned());
+    let creates_it =
+        |other: &Step| other.id == id && matches!(other.action, Action::CreateTopic(_));
+    step.id != id && steps.iter().any(creates_it)
 }
 
 /// Whether the cluster may accept `step` only after `earlier`. For example, the brokers' settings
