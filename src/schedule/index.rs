@@ -2,7 +2,7 @@
 //!
 //! `waiting` alone says which records wait. The other two structures keep the entries of finished
 //! records until a sweep, so they need no links to each other. A record therefore costs 16 bytes,
-//! and about 40 more if it can be replaced.
+//! and about 32 more if it can be replaced.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -14,9 +14,10 @@ use siphasher::sip128::SipHasher13;
 /// A sweep begins when the finished entries exceed a quarter of the waiting ones by this number.
 const STALE_ENTRIES_MIN: usize = 64;
 
-/// Stands for a key. With 128 bits and a secret seed, no two keys have the same hash in practice.
+/// Stands for a key. It has 96 bits and a secret seed, so the chance that any two of ten million
+/// keys have the same hash is below 1 in 10^15.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct KeyHash((u64, u64));
+pub struct KeyHash(u32, u32, u32);
 
 #[derive(Clone, Copy, Debug)]
 pub struct KeyHasher(SipHasher13);
@@ -28,7 +29,10 @@ impl KeyHasher {
     }
 
     pub fn hash(&self, key: &[u8]) -> KeyHash {
-        KeyHash(self.0.hash(key).as_u64())
+        let bytes = self.0.hash(key).as_bytes();
+        let (words, _) = bytes.as_chunks();
+        let word = |position: usize| u32::from_le_bytes(words[position]);
+        KeyHash(word(0), word(1), word(2))
     }
 }
 
