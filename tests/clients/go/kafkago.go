@@ -10,6 +10,8 @@ func (k *kafkaGoDriver) do(r request) (_ answer, err error) {
 	switch r.Op {
 	case "hello":
 		return answer{"version": "kafka-go " + version("github.com/segmentio/kafka-go")}, nil
+	case "produce":
+		return nil, produceWithKafkaGo(k.bootstrap, r)
 	case "producer":
 		return nil, startProducer(k.bootstrap, r, &kafkaGoProducer{})
 	case "join":

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"time"
 
 	"github.com/segmentio/kafka-go"
 )
@@ -43,3 +44,23 @@ func (p *kafkaGoProducer) commit() error { return errUnsupported }
 func (p *kafkaGoProducer) abort() error { return errUnsupported }
 
 func (p *kafkaGoProducer) close() { _ = p.writer.Close() }
+
+// produceWithKafkaGo writes the keys, values and headers of a record file, and waits for all replicas.
+func produceWithKafkaGo(bootstrap []string, r request) error {
+	records, err := load(r.File)
+	if err != nil {
+		return err
+	}
+	var messages []kafka.Message
+	for _, record := range records {
+		message := kafka.Message{Key: record.Key, Value: record.Value}
+		for _, h := range record.Headers {
+			message.Headers = append(message.Headers, kafka.Header{Key: h.key, Value: h.value})
+		}
+		messages = append(messages, message)
+	}
+	writer := kafka.Writer{Addr: kafka.TCP(bootstrap...), Topic: r.Topic, RequiredAcks: kafka.RequireAll, BatchTimeout: time.Millisecond}
+	writer.Balancer = kafka.BalancerFunc(func(kafka.Message, ...int) int { return int(r.Partition) })
+	defer writer.Close()
+	return writer.WriteMessages(context.Background(), messages...)
+}

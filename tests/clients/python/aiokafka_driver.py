@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 import aiokafka
-from aiokafka import AIOKafkaConsumer, ConsumerRebalanceListener, TopicPartition
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener, TopicPartition
 from aiokafka.coordinator.assignors.range import RangePartitionAssignor
 from aiokafka.coordinator.assignors.roundrobin import RoundRobinPartitionAssignor
 from aiokafka.errors import KafkaError
@@ -14,7 +14,7 @@ from aiokafka.errors import KafkaError
 import member
 import remote_producer
 from aiokafka_producer import AiokafkaProducer
-from driver import described, serve
+from driver import described, load, serve
 
 
 class Client:
@@ -23,6 +23,15 @@ class Client:
 
     def hello(self) -> dict[str, str]:
         return {"version": f"aiokafka {aiokafka.__version__}"}
+
+    def produce(self, topic: str, partition: int, file: str, codec: str, acks: str, idempotent: bool) -> dict[str, list[int]]:
+        async def send() -> list[int]:
+            async with AIOKafkaProducer(bootstrap_servers=self.bootstrap, acks=acks if acks == "all" else int(acks),
+                                        compression_type=None if codec == "none" else codec, enable_idempotence=idempotent) as producer:
+                sent = [await producer.send(topic, one["v"], one["k"], partition, one["t"], one["h"]) for one in load(file)]
+                return [(await result).offset for result in sent]
+
+        return {"offsets": asyncio.run(send())}
 
     def producer(self, port: int, **settings: Any) -> None:
         remote_producer.start(port, AiokafkaProducer(self.bootstrap, **settings))
