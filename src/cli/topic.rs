@@ -23,7 +23,7 @@ use ottla_config::TopicConfigError;
 use ottla_wire::error_code::ErrorCode;
 use serde::Serialize;
 
-pub(super) use self::create::create_one;
+pub(super) use self::create::{create_each, create_one};
 pub(super) use self::delete::{delete_request, is_internal, protected};
 pub(crate) use self::deleted::{how_to_restore, restorable};
 pub(super) use self::describe::topic_id;

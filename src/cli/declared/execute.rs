@@ -12,6 +12,7 @@ use ottla_config::Secret;
 use ottla_encoding::registry::{Registry, segment};
 use ottla_metadata::acl::{Acl, Permission};
 use ottla_metadata::remote::TIERING;
+use ottla_metadata::schedules;
 use ottla_security::files::has_stray_space;
 use ottla_security::principal::EVERYBODY;
 use ottla_wire::error_code::ErrorCode;
@@ -22,12 +23,16 @@ use serde_json::{Value, json};
 use super::files;
 use super::observe::Cluster;
 use super::plan::{Action, Step};
-use super::state::{Caller, Declared, Id, REGISTRY, Topic, Version};
+use super::state::{Caller, Declared, Id, REGISTRY, Version};
 use crate::reassign::{self, Moving};
 use crate::{acl, queue, quota, topic, user};
 
 /// The most ACLs in one request.
 const ACLS_MAX: usize = 1000;
+/// The most new topics in one request, and the most partitions that each of them may declare. Creating
+/// thousands of partitions at once would hold up the controller.
+const TOPICS_MAX: usize = 20;
+const SMALL_TOPIC_PARTITIONS_MAX: i32 = 50;
 
 pub(super) struct Executor<'a> {
     files: &'a Declared,
@@ -50,32 +55,36 @@ impl<'a> Executor<'a> {
     pub(super) async fn prepare(&mut self, cluster: &mut Cluster, caller: &Caller) -> Vec<String> {
         let mut refusals = Vec::new();
         let steps = self.steps;
-        for step in steps {
-            let outcome = match &step.action {
-                Action::SetPassword(_) => self.read_password(&step.id),
-                Action::CreateTopic(topic) if is_target_created(step, &topic.settings, steps) => {
-                    Ok(())
+        for batch in batches(steps) {
+            let first = &batch[0];
+            let outcomes = match &first.action {
+                Action::SetPassword(_) => vec![self.read_password(&first.id)],
+                Action::CreateTopic(topic) if is_target_created(first, &topic.settings, steps) => {
+                    let topics = creatable(first).map(without_schedule);
+                    create_topics(&mut cluster.client, Vec::from_iter(topics), true).await
                 }
-                _ => self.send(cluster, step, true).await,
+                _ => self.send_batch(cluster, batch, true).await,
             };
-            let Err(error) = outcome else {
-                continue;
-            };
-            let refusal = format!("{}: {}", self.files.locate(&step.id), message(&error));
-            if error
-                .downcast_ref::<ClientError>()
-                .is_some_and(ClientError::is_transient)
-            {
-                return vec![refusal];
-            }
-            let is_denial = code_of(&error).is_some_and(ErrorCode::is_denial);
-            let may_be_granted = is_denial && steps.iter().any(|it| grants(it, caller));
-            if may_be_granted || steps.iter().any(|earlier| depends_on(step, earlier)) {
-                say(&format!(
-                    "warning: this fails unless an earlier step of the plan makes it valid: {refusal}"
-                ));
-            } else {
-                refusals.push(refusal);
+            for (step, outcome) in batch.iter().zip(outcomes) {
+                let Err(error) = outcome else {
+                    continue;
+                };
+                let refusal = format!("{}: {}", self.files.locate(&step.id), message(&error));
+                if error
+                    .downcast_ref::<ClientError>()
+                    .is_some_and(ClientError::is_transient)
+                {
+                    return vec![refusal];
+                }
+                let is_denial = code_of(&error).is_some_and(ErrorCode::is_denial);
+                let may_be_granted = is_denial && steps.iter().any(|it| grants(it, caller));
+                if may_be_granted || steps.iter().any(|earlier| depends_on(step, earlier)) {
+                    say(&format!(
+                        "warning: this fails unless an earlier step of the plan makes it valid: {refusal}"
+                    ));
+                } else {
+                    refusals.push(refusal);
+                }
             }
         }
         refusals
@@ -92,41 +101,59 @@ impl<'a> Executor<'a> {
         Ok(())
     }
 
-    /// Stops at the first failure, because later steps rely on earlier ones.
+    /// Stops after the first request that fails, because later steps rely on earlier ones.
     pub(super) async fn run(&self, cluster: &mut Cluster) -> Result<()> {
-        let runs = self
-            .steps
-            .chunk_by(|one, next| matches!(one.id, Id::Acl(_)) && one.action == next.action);
-        let batches: Vec<_> = runs.flat_map(|run| run.chunks(ACLS_MAX)).collect();
+        let total = self.steps.len();
         let mut done = 0;
-        for batch in batches {
-            let step = &batch[0];
-            let outcome = match step.action {
-                Action::AddAcl => acl::create(&mut cluster.client, &acls(batch)).await,
-                Action::RemoveAcl => acl::delete(&mut cluster.client, &acls(batch)).await,
-                _ => self
-                    .send(cluster, step, false)
-                    .await
-                    .with_context(|| self.files.locate(&step.id)),
-            };
-            if let Err(error) = outcome {
-                self.restore_modes(&mut cluster.registry, &self.steps[..done])
-                    .await;
+        for batch in batches(self.steps) {
+            let earlier = &self.steps[..done];
+            let outcomes = self.send_batch(cluster, batch, false).await;
+            let mut failure = None;
+            for (step, outcome) in batch.iter().zip(outcomes) {
+                match (outcome, &step.id) {
+                    (Ok(()), Id::Acl(_)) if batch.len() > 1 => {
+                        done += batch.len();
+                        say(&format!("done: {} ACLs ({done} of {total})", batch.len()));
+                    }
+                    (Ok(()), id) => {
+                        done += 1;
+                        say(&format!("done: {id} ({done} of {total})"));
+                    }
+                    (Err(error), Id::Acl(_)) => failure = Some(error),
+                    (Err(error), id) => {
+                        failure.get_or_insert_with(|| error.context(self.files.locate(id)));
+                    }
+                }
+            }
+            if let Some(error) = failure {
+                self.restore_modes(&mut cluster.registry, earlier).await;
                 bail!(
-                    "{}\n{done} of {} changes were made; run `ottla apply` again for the rest",
-                    message(&error),
-                    self.steps.len()
+                    "{}\n{done} of {total} changes were made; run `ottla apply` again for the rest",
+                    message(&error)
                 );
             }
-            done += batch.len();
-            let what = if batch.len() == 1 {
-                step.id.to_string()
-            } else {
-                format!("{} ACLs", batch.len())
-            };
-            say(&format!("done: {what} ({done} of {})", self.steps.len()));
         }
         Ok(())
+    }
+
+    /// Returns an outcome for each new topic, or one for the whole request.
+    async fn send_batch(
+        &self,
+        cluster: &mut Cluster,
+        batch: &[Step],
+        validate_only: bool,
+    ) -> Vec<Result<()>> {
+        let client = &mut cluster.client;
+        let outcome = match batch[0].action {
+            Action::CreateTopic(_) => {
+                let topics = batch.iter().filter_map(creatable).collect();
+                return create_topics(client, topics, validate_only).await;
+            }
+            Action::AddAcl if !validate_only => acl::create(client, &acls(batch)).await,
+            Action::RemoveAcl if !validate_only => acl::delete(client, &acls(batch)).await,
+            _ => self.send(cluster, &batch[0], validate_only).await,
+        };
+        vec![outcome]
     }
 
     /// Restores the declared modes after a failure, because producers cannot register schemas in a
@@ -161,7 +188,6 @@ impl<'a> Executor<'a> {
         let names = std::slice::from_ref(&name);
         match &step.action {
             Action::Configure => configure(client, step, validate_only).await?,
-            Action::CreateTopic(topic) => create_topic(client, &name, topic, validate_only).await?,
             Action::AddPartitions(count) => {
                 topic::add_partitions(client, names, *count, validate_only).await?;
             }
@@ -231,10 +257,35 @@ impl<'a> Executor<'a> {
     }
 }
 
+/// Divides the steps into requests.
+fn batches(steps: &[Step]) -> Vec<&[Step]> {
+    let share_request = |one: &Step, next: &Step| match one.id {
+        Id::Acl(_) => one.action == next.action,
+        _ => creates_small_topic(one) && creates_small_topic(next),
+    };
+    let mut batches = Vec::new();
+    for run in steps.chunk_by(share_request) {
+        let is_of_acls = matches!(run[0].id, Id::Acl(_));
+        batches.extend(run.chunks(if is_of_acls { ACLS_MAX } else { TOPICS_MAX }));
+    }
+    batches
+}
+
+/// A schedule topic does not count, because its target must exist before the request.
+fn creates_small_topic(step: &Step) -> bool {
+    let Action::CreateTopic(topic) = &step.action else {
+        return false;
+    };
+    topic
+        .partitions
+        .is_none_or(|it| it <= SMALL_TOPIC_PARTITIONS_MAX)
+        && schedules::target_in(&topic.settings).is_none()
+}
+
 /// Whether `step` creates a schedule topic with these settings, and another step creates its target.
-/// The cluster cannot validate such a step in advance.
+/// The cluster can validate such a step in advance only as an ordinary topic.
 fn is_target_created(step: &Step, settings: &ottla_metadata::Overrides, steps: &[Step]) -> bool {
-    let Some(target) = ottla_metadata::schedules::target_in(settings) else {
+    let Some(target) = schedules::target_in(settings) else {
         return false;
     };
     let id = Id::Topic(target.to_owned());
@@ -311,12 +362,10 @@ async fn configure(client: &mut Client, step: &Step, validate_only: bool) -> Res
     configs::alter(client, &[change], validate_only, "cannot change").await
 }
 
-async fn create_topic(
-    client: &mut Client,
-    name: &str,
-    topic: &Topic,
-    validate_only: bool,
-) -> Result<()> {
+fn creatable(step: &Step) -> Option<CreatableTopic<'_>> {
+    let Action::CreateTopic(topic) = &step.action else {
+        return None;
+    };
     let configs = topic
         .settings
         .iter()
@@ -324,15 +373,38 @@ async fn create_topic(
             name: key.as_str().into(),
             value: Some(value.as_str().into()),
         });
-    let wanted = CreatableTopic {
-        name: name.into(),
+    Some(CreatableTopic {
+        name: step.id.name().into(),
         // -1 leaves the choice to the broker.
         num_partitions: topic.partitions.unwrap_or(-1),
         replication_factor: topic.replication_factor.unwrap_or(-1),
         configs: configs.collect(),
         ..CreatableTopic::default()
+    })
+}
+
+fn without_schedule(mut topic: CreatableTopic<'_>) -> CreatableTopic<'_> {
+    topic.configs.retain(|it| !it.name.starts_with("schedule."));
+    topic
+}
+
+/// Returns an outcome for each topic, or one for the whole request if that has failed.
+async fn create_topics(
+    client: &mut Client,
+    topics: Vec<CreatableTopic<'_>>,
+    validate_only: bool,
+) -> Vec<Result<()>> {
+    let mut outcomes = match topic::create_each(client, topics.clone(), validate_only).await {
+        Ok(outcomes) => outcomes,
+        Err(error) => return vec![Err(error)],
     };
-    topic::create_one(client, wanted, validate_only).await
+    // The earlier topics of a request use up a quota, even if they are only validated.
+    for (topic, outcome) in topics.into_iter().zip(&mut outcomes) {
+        if outcome.as_ref().err().and_then(code_of) == Some(ErrorCode::ThrottlingQuotaExceeded) {
+            *outcome = topic::create_one(client, topic, validate_only).await;
+        }
+    }
+    outcomes
 }
 
 async fn start_queue(client: &mut Client, name: &str, topic: &str) -> Result<()> {

@@ -1,6 +1,6 @@
 //! `ottla topic create`.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use ottla_cli_base::value::KeyValue;
 use ottla_cli_base::{Reporting, configs, say};
 use ottla_client::{Client, Topics, message, told};
@@ -100,16 +100,30 @@ pub(crate) async fn create_one(
     topic: CreatableTopic<'_>,
     validate_only: bool,
 ) -> Result<()> {
+    let outcomes = create_each(client, vec![topic], validate_only).await?;
+    outcomes.into_iter().collect()
+}
+
+/// Creates topics in one request. Returns the outcome of each, in the given order.
+pub(crate) async fn create_each(
+    client: &mut Client,
+    topics: Vec<CreatableTopic<'_>>,
+    validate_only: bool,
+) -> Result<Vec<Result<()>>> {
     let request = CreateTopicsRequest {
-        topics: vec![topic],
+        topics,
         timeout_ms: client.timeout_ms(),
         validate_only,
     };
     let answer = client.call_any(&request).await?;
-    for outcome in answer.decode()?.topics {
-        told(outcome.error_code, outcome.error_message.as_deref())?;
-    }
-    Ok(())
+    let results = answer.decode()?.topics;
+    let outcome = |topic: &CreatableTopic<'_>| -> Result<()> {
+        let result = results.iter().find(|it| it.name == topic.name);
+        let result = result.context("the broker's answer does not mention the topic")?;
+        told(result.error_code, result.error_message.as_deref())?;
+        Ok(())
+    };
+    Ok(request.topics.iter().map(outcome).collect())
 }
 
 async fn warn_of_differences(client: &mut Client, name: &str, options: &Options) {

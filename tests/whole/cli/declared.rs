@@ -296,6 +296,41 @@ fn mistakes_in_the_topics_of_a_queue_are_pointed_out() {
         .assert_said(0, &["is a dead-letter topic"]);
 }
 
+/// New topics share requests, in which each has its own outcome.
+#[test]
+fn one_invalid_topic_among_many_is_named_and_stops_the_plan() {
+    let lab = Lab::start();
+    let valid: Vec<_> = (0..45).map(|n| format!("[topic.t{n}]\n")).collect();
+    let valid = valid.concat();
+    lab.write(
+        "a.toml",
+        format!("{valid}[topic.t2x]\nreplication-factor = 3\n"),
+    );
+    lab.try_run("apply a.toml --yes", "")
+        .assert_failed(&["nothing was changed", "t2x"]);
+    assert!(!lab.run("topic list", "").contains("t1"));
+    lab.write("a.toml", valid);
+    lab.try_run("apply a.toml --yes", "")
+        .assert_said(0, &["(21 of 45)", "applied 45 changes"]);
+    lab.run("diff a.toml", "");
+}
+
+#[test]
+fn a_dry_run_is_not_throttled_and_checks_a_schedule_whose_target_is_new() {
+    let lab = Lab::start();
+    lab.run("quota set default-user --mutations 5", "");
+    let topics: Vec<_> = (0..9)
+        .map(|n| format!("[topic.t{n}]\npartitions = 10\n"))
+        .collect();
+    let file = format!("{}[topic.later]\nschedule.target = 't0'\n", topics.concat());
+    lab.run("apply - --dry-run", &file);
+    lab.try_run(
+        "apply - --dry-run",
+        &format!("{file}replication-factor = 3\n"),
+    )
+    .assert_failed(&["later"]);
+}
+
 #[test]
 fn an_interrupted_apply_says_how_to_finish() {
     let lab = Lab::start();
