@@ -150,7 +150,7 @@ impl<'a> HeaderJson<'a> {
 }
 
 fn text_or_base64(bytes: Option<&[u8]>) -> (Option<&str>, Option<String>) {
-    match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
+    match bytes.map(|bytes| (bytes, simdutf8::basic::from_utf8(bytes))) {
         None => (None, None),
         Some((_, Ok(text))) => (Some(text), None),
         Some((bytes, Err(_))) => (None, Some(BASE64_STANDARD.encode(bytes))),

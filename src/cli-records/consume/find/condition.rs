@@ -113,6 +113,12 @@ impl FieldCondition {
         self.syntax_error.as_deref().filter(|_| !has_field)
     }
 
+    /// Whether this member of a record's value can affect the outcome.
+    pub(super) fn may_read(&self, member: &str) -> bool {
+        let verbatim = self.verbatim.as_ref();
+        self.path.may_enter(member) || verbatim.is_some_and(|(path, _)| path.may_enter(member))
+    }
+
     /// Checks a record's value, which is `None` if it is not JSON. `decimals` names the fields
     /// whose strings are numbers.
     pub(super) fn check(&mut self, json: Option<&Value>, decimals: &[String]) -> bool {

@@ -2,9 +2,10 @@
 
 use anyhow::{Context as _, Result};
 use ottla_cli_base::value::Hex;
+use ottla_encoding::object::members_of;
 use ottla_schema::exact;
 use regex::bytes::{Regex, RegexBuilder};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::comparison::Literal;
 use super::condition::{FieldCondition, HeaderCondition};
@@ -181,7 +182,7 @@ impl Filter {
         let stored = record
             .value
             .filter(|_| value.json.is_none())
-            .and_then(json_in);
+            .and_then(|bytes| json_for(&self.fields, bytes));
         let json = value.json.as_ref().or(stored.as_ref());
         let mut are_met = true;
         for condition in &mut self.fields {
@@ -191,10 +192,32 @@ impl Filter {
     }
 }
 
-/// Parses JSON, which may follow a byte-order mark or the five bytes of a schema registry's header.
-fn json_in(bytes: &[u8]) -> Option<Value> {
+/// JSON may follow a byte-order mark or the five bytes of a schema registry's header.
+fn json_text(bytes: &[u8]) -> Option<&[u8]> {
     let ([0, _, _, _, _, text @ ..] | [0xef, 0xbb, 0xbf, text @ ..] | text) = bytes;
-    (text.len() <= JSON_BYTES_MAX).then(|| exact::parse(text))?
+    (text.len() <= JSON_BYTES_MAX).then_some(text)
+}
+
+fn json_in(bytes: &[u8]) -> Option<Value> {
+    exact::parse(json_text(bytes)?)
+}
+
+/// Like [`json_in`], but leaves out the members of an object that no condition reads. Building them
+/// would take most of a search's time.
+fn json_for(conditions: &[FieldCondition], bytes: &[u8]) -> Option<Value> {
+    let text = simdutf8::basic::from_utf8(json_text(bytes)?).ok()?;
+    let Some(members) = members_of(text, |name, raw| (name, raw)) else {
+        return json_in(bytes);
+    };
+    let mut object = Map::new();
+    for (name, raw) in members {
+        if conditions.iter().any(|it| it.may_read(&name))
+            && let Some(value) = exact::parse(raw.as_bytes())
+        {
+            object.insert(name.into_owned(), value);
+        }
+    }
+    Some(Value::Object(object))
 }
 
 /// Whether any string or name contains the text once its escapes are resolved.

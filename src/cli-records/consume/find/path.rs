@@ -48,6 +48,15 @@ impl Path {
             .any(|step| matches!(step, Step::Name(name) if names.contains(name)))
     }
 
+    /// Whether the path may lead through this member of the outermost object.
+    pub(super) fn may_enter(&self, member: &str) -> bool {
+        match self.0.first() {
+            // A name with dots takes several steps.
+            Some(Step::Name(name)) => member.starts_with(name),
+            Some(Step::Any) | None => true,
+        }
+    }
+
     /// All values to which the path leads.
     pub(super) fn follow<'a>(&self, json: &'a Value) -> Vec<&'a Value> {
         let mut found = Vec::new();
