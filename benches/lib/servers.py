@@ -167,6 +167,11 @@ class Ottla(Broker):
     name, kind = "ottla", lab.node.Node
     durable = "flush.on.ack=true"
 
+    def __init__(self, nodes: int = 1, config: Sequence[str] = (), has_default_durability: bool = False, **options: Any) -> None:
+        """The other servers acknowledge from the page cache, so a single node does too, unless it is to keep its default."""
+        cached = ["flush.on.ack=false"] if nodes == 1 and not has_default_durability else []
+        super().__init__(nodes, [*cached, *config], **options)
+
 
 class Kafka(Broker):
     name, kind = "kafka", lab.kafka.Kafka

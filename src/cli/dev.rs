@@ -125,7 +125,17 @@ fn start(
             foreign.join(", ")
         ));
     }
-    let mut http = NodeConfig::load(&first).ok().and_then(|config| config.http);
+    let config = NodeConfig::load(&first).ok();
+    // Experiments and tests need not survive a power failure.
+    if config
+        .as_ref()
+        .is_some_and(NodeConfig::founds_cluster_with_flush_on_ack)
+    {
+        first
+            .flags
+            .push(("flush.on.ack".to_owned(), "false".to_owned()));
+    }
+    let mut http = config.and_then(|config| config.http);
     if let Some(http) = http
         .as_mut()
         .filter(|it| !it.is_required && !can_listen_on(DEFAULT_HTTP))

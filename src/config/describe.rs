@@ -49,7 +49,11 @@ pub(crate) fn topic_entry(
     entry: &topic_keys::TopicKey,
     replication_factor: usize,
 ) -> ConfigEntry {
-    let (mut value, source) = layers.topic_value(entry);
+    let (mut value, mut source) = layers.topic_value(entry);
+    // MirrorMaker copies every value that is not a default, and Kafka would refuse this setting.
+    if entry.key.name == topic_keys::FLUSH_ON_ACK.key.name && source != ConfigSource::Topic {
+        source = ConfigSource::Default;
+    }
     if entry.key.name == topic_keys::MIN_INSYNC_REPLICAS.key.name {
         value = Some(
             topic::min_insync_replicas(layers)

@@ -359,6 +359,21 @@ impl NodeConfig {
         }
     }
 
+    /// Whether a cluster that this node creates begins with `flush.on.ack=true`. It does if the node
+    /// will have the only copy of the records, and its operator has not said when to sync them.
+    pub fn founds_cluster_with_flush_on_ack(&self) -> bool {
+        let is_alone = self.peers.len() <= 1 && self.membership.join.is_empty();
+        let about_syncs = [
+            broker_keys::FLUSH_ON_ACK,
+            broker_keys::LOG_FLUSH_INTERVAL_MESSAGES,
+            broker_keys::LOG_FLUSH_INTERVAL_MS,
+        ];
+        let is_chosen = about_syncs
+            .iter()
+            .any(|key| self.values.text(key.name).is_some());
+        is_alone && self.roles.is_broker && !is_chosen
+    }
+
     /// Returns the warnings about the configuration, apart from [`StaticConfig::ineffective`].
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = self.values.remarks.clone();

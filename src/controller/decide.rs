@@ -85,6 +85,8 @@ pub struct Settings {
     /// even before they register. Otherwise the first node to start would create topics with a
     /// single replica, including `__consumer_offsets`.
     pub founder_count: usize,
+    /// Whether a new cluster gets `flush.on.ack=true`.
+    pub begins_with_flush_on_ack: bool,
     /// `delete.topic.enable`.
     pub delete_topics: bool,
     /// The limit on the metadata records of one admin operation, such as creating topics.
@@ -122,6 +124,7 @@ impl Settings {
             partitions_default: config.broker.partitions_default,
             replication_factor_default: config.broker.replication_factor_default,
             founder_count: config.peers.len(),
+            begins_with_flush_on_ack: config.founds_cluster_with_flush_on_ack(),
             delete_topics: config.broker.delete_topics,
             consumer_groups: config.group.consumer.clone(),
             share_groups: config.group.share.clone(),
@@ -358,20 +361,23 @@ pub fn first_records(settings: &Settings, image: &MetadataImage) -> Vec<Record> 
     if image.version() > ImageVersion::default() {
         return Vec::new();
     }
-    let given = settings.fixed.text(MIN_INSYNC_REPLICAS);
-    let min_insync = given.map(|value| Record::Config {
-        resource: Resource::Cluster,
-        key: MIN_INSYNC_REPLICAS.to_owned(),
-        value: Some(value.to_owned()),
+    let min_insync = settings.fixed.text(MIN_INSYNC_REPLICAS);
+    let flush_on_ack = settings.begins_with_flush_on_ack.then_some("true");
+    let chosen_id = settings.fixed.cluster_id();
+    let text_id = chosen_id.filter(|id| id.parse::<LogId>().is_err());
+    let values = [
+        (MIN_INSYNC_REPLICAS, min_insync),
+        (broker_keys::FLUSH_ON_ACK.name, flush_on_ack),
+        (CLUSTER_ID, text_id),
+    ];
+    let records = values.into_iter().filter_map(|(key, value)| {
+        Some(Record::Config {
+            resource: Resource::Cluster,
+            key: key.to_owned(),
+            value: Some(value?.to_owned()),
+        })
     });
-    let chosen = settings.fixed.cluster_id();
-    let chosen = chosen.filter(|id| id.parse::<LogId>().is_err());
-    let cluster_id = chosen.map(|id| Record::Config {
-        resource: Resource::Cluster,
-        key: CLUSTER_ID.to_owned(),
-        value: Some(id.to_owned()),
-    });
-    min_insync.into_iter().chain(cluster_id).collect()
+    records.collect()
 }
 
 #[cfg(test)]

@@ -179,7 +179,14 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.quorum.barrier().await.map_err(ControllerError::from)?;
         let image = self.publisher.image();
         let records = first_records(&self.settings, &image);
+        let begins_durable = !records.is_empty() && self.settings.begins_with_flush_on_ack;
         self.propose_records(&image, records).await?;
+        if begins_durable {
+            tracing::info!(
+                "this single node syncs each record to disk before it acknowledges it. For faster writes that a power failure can \
+                 lose, run `ottla broker config set flush.on.ack=false`"
+            );
+        }
         self.active_term = Some(leader.term);
         // If this node was already the active controller in this term, keep the broker sessions.
         // They are still accurate, because no other controller can have received heartbeats in the

@@ -33,6 +33,7 @@ use crate::broker::Broker;
 use crate::broker::control::lifecycle::{End, Lifecycle, Registration, State};
 use crate::broker::control::{alter_partition, assign_replicas};
 use crate::clock;
+use crate::config::keys::broker_keys;
 use crate::config::layers::MIN_INSYNC_REPLICAS;
 use crate::config::{Endpoint, Listener as ListenerConfig, NodeConfig};
 use crate::console::{Console, Runner};
@@ -826,8 +827,8 @@ fn start_controller_clients(
 /// Logs a message for each of the following settings if it is configured but has no effect:
 ///
 /// - an authorizer, while the cluster's feature level is too low to enforce it;
-/// - a cluster id or `min.insync.replicas` that differs from the value that the cluster already
-///   has.
+/// - a cluster id, `min.insync.replicas` or `flush.on.ack` that differs from the value that the
+///   cluster already has.
 fn warn_about_ignored_settings(config: &NodeConfig, image: &MetadataImage, cluster_id: &str) {
     if config.security.authorizer.is_some() && !is_enforced(image) {
         tracing::error!(
@@ -855,6 +856,16 @@ fn warn_about_ignored_settings(config: &NodeConfig, image: &MetadataImage, clust
             agreed,
             "min.insync.replicas in this node's configuration has no effect, because it counts only when a cluster is \
              created; change it for the whole cluster with `ottla broker config set`"
+        );
+    }
+    let key = broker_keys::FLUSH_ON_ACK.name;
+    if let Some(given) = config.values.text(key)
+        && let Some(agreed) = overrides.and_then(|all| all.get(key))
+        && given != agreed
+    {
+        tracing::warn!(
+            "{key}={given} in this node's configuration has no effect, because the cluster has {key}={agreed}; to change that, \
+             run `ottla broker config set {key}={given}`"
         );
     }
 }

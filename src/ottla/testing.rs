@@ -39,8 +39,9 @@ const START_WITHIN: Duration = Duration::from_mins(1);
 const PAUSE: Duration = Duration::from_millis(2);
 /// How often a start is repeated because another process has taken one of the chosen ports.
 const RETRIES: usize = 3;
-/// Groups form at once, and many clusters fit into one process.
-const DEFAULTS: [(&str, &str); 3] = [
+/// Writes do not wait for the disk, groups form at once, and many clusters fit into one process.
+const DEFAULTS: [(&str, &str); 4] = [
+    ("flush.on.ack", "false"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("http.listener", "off"),
     ("num.network.threads", "1"),

@@ -116,7 +116,7 @@ fn node() -> Lab {
         "transaction.state.log.num.partitions=1",
         "group.initial.rebalance.delay.ms=0",
     ];
-    Lab::with(&[&tiering::SETTINGS[..], &small].concat())
+    Lab::with(&[&tiering::SETTINGS[..], &small, &["flush.on.ack=false"]].concat())
 }
 
 #[test]

@@ -159,6 +159,10 @@ fn one_node_comes_along_without_an_unfinished_metadata_transaction() {
     lab.crash_and_restart(1);
     assert_eq!(values(&lab), "a\nb\nc\n");
     assert_eq!(lab.json("cluster status")["cluster_id"], "from-kafka");
+    assert_eq!(
+        lab.run("topic config get orders flush.on.ack", ""),
+        "false\n"
+    );
 }
 
 /// The import copies the last segment, and tries to give the copy the time of the original.

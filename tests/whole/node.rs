@@ -14,5 +14,6 @@ mod names;
 pub(crate) mod refused_starts;
 mod replaced_disk;
 mod settings;
+mod single;
 mod systemd;
 mod unmounted;

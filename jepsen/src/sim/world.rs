@@ -149,6 +149,8 @@ impl<'p> World<'p> {
                 flag("broker.session.timeout.ms", "300"),
                 flag("replica.lag.time.max.ms", "150"),
                 flag("log.flush.dirty.ms", "400"),
+                // The controller's settings name no peers, so it would take itself for a single node.
+                flag("flush.on.ack", "false"),
                 flag("balance.repair.after.ms", "1000"),
                 flag("balance.enable", &plan.shape.balances.to_string()),
                 flag(

@@ -30,8 +30,8 @@ pub(super) fn about(brokers: &[Setup]) -> Vec<&'static str> {
         ),
         (
             is_reachable && matches!(brokers, [only] if only.flushes_on_ack == Some(false)),
-            "a power failure of this single node can lose acknowledged records; set flush.on.ack=true for the node \
-             (docs/durability.md)",
+            "a power failure of this single node can lose acknowledged records; run \
+             `ottla broker config set flush.on.ack=true` (docs/durability.md)",
         ),
         (
             brokers.iter().map(|it| it.can_upgrade).min() == Some(Some(true)),

@@ -149,9 +149,10 @@ keys! {
               feature level 8, and the upgrade to that level sets it to 0 unless it has a value.");
     pub(crate) FETCH_MAX_BYTES = key("fetch.max.bytes", Kind::Int).default("57671680").valid(Valid::AtLeast(1024))
         .doc("The maximum size of a fetch response in bytes, even if the client asks for more.");
-    pub(crate) FLUSH_ON_ACK = key("flush.on.ack", Kind::Boolean).default("false").dynamic()
+    pub FLUSH_ON_ACK = key("flush.on.ack", Kind::Boolean).default("false").dynamic()
         .unknown_to_kafka()
-        .doc("Default of the topic config of the same name.");
+        .doc("Default of the topic config of the same name. A single node sets it to true for the whole cluster when it creates that \
+              cluster, unless its configuration has this setting, log.flush.interval.messages or log.flush.interval.ms.");
     pub(crate) FOLLOWER_REPLICATION_THROTTLED_RATE = key("follower.replication.throttled.rate", Kind::Long)
         .default("9223372036854775807").valid(Valid::AtLeast(0)).dynamic()
         .doc("The maximum bytes per second that this broker fetches for out-of-sync replicas that are listed in their topic's \

@@ -55,6 +55,7 @@ pub(crate) fn settings() -> Settings {
         partitions_default: 1,
         replication_factor_default: None,
         founder_count: 0,
+        begins_with_flush_on_ack: false,
         delete_topics: true,
         operation_records_max: OPERATION_RECORDS_MAX,
         session_timeout: SESSION_TIMEOUT,
@@ -335,6 +336,41 @@ fn the_first_controllers_min_isr_becomes_the_cluster_default() {
     let world = TestCluster::new(Settings::new(&given.unwrap()));
     let cluster = world.image.cluster_overrides().unwrap();
     assert_eq!(cluster["min.insync.replicas"], "3");
+}
+
+#[test]
+fn only_a_lone_broker_without_its_own_choice_founds_a_cluster_that_waits_for_the_disk() {
+    let one = "controller.quorum.voters=1@127.0.0.1:9093";
+    let three = "controller.quorum.voters=1@127.0.0.1:9093,2@127.0.0.1:9094,3@127.0.0.1:9095";
+    for (given, is_written) in [
+        (&[][..], true),
+        (&["node.id=1", one], true),
+        (&["min.insync.replicas=1", "log.flush.dirty.ms=100"], true),
+        (&["node.id=1", three], false),
+        (&["node.id=1", one, "process.roles=controller"], false),
+        (&["flush.on.ack=false"], false),
+        (&["flush.on.ack=true"], false),
+        (&["log.flush.interval.messages=9223372036854775807"], false),
+        (&["log.flush.interval.ms=1000"], false),
+    ] {
+        let pairs = given.iter().filter_map(|it| it.split_once('='));
+        let config = NodeConfig::load(&Sources {
+            flags: pairs
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .collect(),
+            ..Sources::default()
+        });
+        let world = TestCluster::new(Settings::new(&config.unwrap()));
+        let value = world
+            .image
+            .cluster_overrides()
+            .and_then(|all| all.get("flush.on.ack"));
+        assert_eq!(
+            value.map(String::as_str),
+            is_written.then_some("true"),
+            "{given:?}"
+        );
+    }
 }
 
 /// Regression: with `CLUSTER_ID=my-cluster`, as in Compose files for Kafka, ottla failed to start

@@ -191,3 +191,17 @@ fn the_variables_of_an_application_do_not_stop_the_cluster() {
         assert!(messages.contains(words), "{messages}");
     }
 }
+
+#[test]
+fn a_single_node_waits_for_the_disk_only_if_it_is_asked_to() {
+    let temporary = tempfile::tempdir().unwrap();
+    let asked = [("OTTLA_FLUSH_ON_ACK", "true")];
+    for (variables, value) in [(&[][..], "false\n"), (&asked, "true\n")] {
+        let dev = Dev::start_with(temporary.path(), &[], variables);
+        dev.run("topic create t", "").succeeded();
+        let found = dev.run("topic config get t flush.on.ack", "").succeeded();
+        assert_eq!(found, value);
+        signal(dev.process.id(), Signal::TERM);
+        dev.end();
+    }
+}

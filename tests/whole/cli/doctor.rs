@@ -88,6 +88,7 @@ fn advice_about_a_reachable_node_leaves_the_exit_code_alone() {
         "PLAINTEXT",
         &[
             "open.to.all=true",
+            "flush.on.ack=false",
             &format!("advertised.listeners=PLAINTEXT://{address}"),
         ],
     );

@@ -30,7 +30,7 @@ fn settings_without_an_effect_are_reported_until_they_are_corrected() {
 /// without a warning.
 #[test]
 fn whoever_counts_on_flush_messages_is_told_that_only_flush_on_ack_waits() {
-    let lab = Lab::with(&[]);
+    let lab = Lab::with(&["flush.on.ack=false"]);
     for (set, affected, cure) in [
         (
             "topic create t -c flush.messages=2",

@@ -124,7 +124,7 @@ fn values_are_described_with_their_source() {
             );
             assert_eq!(value_and_source(broker, "num.io.threads"), Some(("8", 5)));
             let names: Vec<_> = cluster.configs.iter().map(|config| &*config.name).collect();
-            assert_eq!(names, ["message.max.bytes"]);
+            assert_eq!(names, ["flush.on.ack", "message.max.bytes"]);
         }
     });
 }

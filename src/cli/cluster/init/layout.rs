@@ -198,7 +198,8 @@ impl Layout {
         );
         let console = |node: &Node| format!("https://{}/", node.address(node.http_port));
         let consoles: Vec<_> = next.nodes.iter().map(console).collect();
-        if self.nodes.is_empty() && next.nodes.len() == 1 {
+        let begins_alone = self.nodes.is_empty() && next.nodes.len() == 1;
+        if begins_alone {
             set(&mut next.settings, "flush.on.ack", "true");
         }
         if let Some(url) = &options.store {
@@ -211,6 +212,10 @@ impl Layout {
         }
         for setting in &options.config {
             next.configure(&options.on, &setting.key, &setting.value)?;
+        }
+        // The user has removed the setting, and a single node would turn it on by itself.
+        if begins_alone && !next.settings.contains_key("flush.on.ack") {
+            set(&mut next.settings, "flush.on.ack", "false");
         }
         options.provider.add_to(&mut next.settings, &consoles);
         provider::keep_tokens_of_applications(&self.settings, &mut next.settings);
@@ -402,15 +407,17 @@ pub(super) mod tests {
 
     #[test]
     fn a_cluster_that_began_alone_keeps_waiting_for_the_disk() {
-        for (runs, waits) in [
-            ("a", true),
-            ("a; b c", true),
-            ("a b c", false),
-            ("a; -c flush.on.ack=", false),
+        for (runs, value) in [
+            ("a", Some("true")),
+            ("a; b c", Some("true")),
+            ("a b c", None),
+            ("a; -c flush.on.ack=", None),
+            ("a -c flush.on.ack=", Some("false")),
         ] {
+            let settings = after(runs).unwrap().settings;
             assert_eq!(
-                after(runs).unwrap().settings.contains_key("flush.on.ack"),
-                waits,
+                settings.get("flush.on.ack").map(String::as_str),
+                value,
                 "{runs}"
             );
         }

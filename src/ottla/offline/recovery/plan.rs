@@ -12,6 +12,7 @@ use ottla_storage::time::WallMillis;
 
 use super::error::RecoveryError;
 use crate::controller::decide::check_name;
+use crate::controller::decide::{Settings, first_records};
 use crate::metadata::feature::Feature;
 use crate::metadata::image::{KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
 use crate::metadata::record::{FEATURE, FEATURE_MAX, Record};
@@ -92,6 +93,11 @@ pub(super) fn decide(
         now,
     };
     let mut new = old.recovered(&recovery).map_err(RecoveryError::Image)?;
+    if request.survivors.is_empty() {
+        // A single node that has lost all its metadata gets the settings of a new cluster.
+        new.apply_records(&first_records(&Settings::new(config), old))
+            .map_err(RecoveryError::Image)?;
+    }
     if request.keeps_records {
         new.apply_records(&mirrors::pauses(&new))
             .map_err(RecoveryError::Image)?;
