@@ -1,8 +1,8 @@
 """What the kernel says of processes, and how the machine is brought into the same state before each measurement."""
 
-import mmap
 import os
 import platform
+import tempfile
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -78,9 +78,9 @@ def large_files(directory: Path) -> Iterator[int]:
 
 
 def touch_memory(size: int) -> None:
-    """Uses and frees that much memory. A virtual machine gives free pages back to its host, and whoever writes to one next pays
-    for getting it again: several times the cost of the write."""
-    size = min(size, int(mib("/proc/meminfo", "MemAvailable")) << 19)
-    with mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE) as memory:
-        memory.madvise(mmap.MADV_HUGEPAGE)
-        memory[::mmap.PAGESIZE] = bytes(len(range(0, size, mmap.PAGESIZE)))
+    """Uses and frees that much of the page cache. A virtual machine gives free pages back to its host, and whoever writes to one next
+    pays for getting it again: several times the cost of the write. Anonymous memory would warm other pages than files get."""
+    mebibytes = min(size >> 20, int(mib("/proc/meminfo", "MemAvailable")) // 2)
+    with tempfile.TemporaryFile(buffering=0) as file:
+        for _ in range(mebibytes):
+            file.write(bytes(1 << 20))

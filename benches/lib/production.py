@@ -35,7 +35,7 @@ CONSUME = "production: bulk consume"
 LATER = f"{CONSUME} later"
 LATER_PLAIN = f"{LATER}, no TLS"
 MEMORY = "production: memory"
-SMALL_ROWS = [SERVICES, LOGINS, HIGHEST_RATE, JAVA, MEMORY]
+SMALL_ROWS = [SERVICES, LOGINS, HIGHEST_RATE, JAVA, DURABLE, MEMORY]
 BULK_ROWS = [PRODUCE, CONSUME, LATER, LATER_PLAIN]
 
 PRODUCERS = 16
@@ -68,11 +68,8 @@ class Production(Rows):
     def wants_bulk(self) -> bool:
         return self.server.nodes == 1 and any(map(self.wants, BULK_ROWS))
 
-    def wants_durable(self) -> bool:
-        return self.server.nodes > 1 and self.wants(DURABLE)
-
     def run(self) -> None:
-        if not self.wants_bulk() and not self.wants_durable() and not any(map(self.wants, SMALL_ROWS)):
+        if not self.wants_bulk() and not any(map(self.wants, SMALL_ROWS)):
             return
         setup("librdkafka-tls")
         with secured(self.server) as site:
@@ -97,7 +94,7 @@ class Production(Rows):
             with self.clients(java, site.java_login()) as load:
                 self.fixed_rate(JAVA, load)
         # This row is the last, because a durable topic makes the commits of all groups wait for the disk.
-        if self.wants_durable():
+        if self.wants(DURABLE):
             with self.clients([TOOLS / "services", site.addresses(TLS)], site.librdkafka_settings(TLS), [self.server.durable]) as load:
                 self.fixed_rate(DURABLE, load)
 
@@ -182,7 +179,7 @@ class Production(Rows):
         topic = self.server.create()
         produce(topic, 1)
         machine.evict(self.server.home)
-        machine.touch_memory(count * BULK_RECORD_BYTES * 3 // 2)
+        machine.touch_memory(2 * count * BULK_RECORD_BYTES)
         self.transfer(PRODUCE, partial(produce, topic, count))
         old_at = time.monotonic() + AGE_S
         self.transfer(CONSUME, partial(consume, topic, count, TLS))
