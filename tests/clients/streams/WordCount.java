@@ -1,3 +1,5 @@
+import java.io.FileReader;
+import java.io.IOException;
 import java.util.List;
 import java.util.Properties;
 import org.apache.kafka.common.TopicPartition;
@@ -11,12 +13,12 @@ import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.processor.StateRestoreListener;
 
 /**
- * Counts words exactly once, in RocksDB: {@code WordCount BOOTSTRAP INPUT OUTPUT APPLICATION_ID STATE_DIRECTORY}.
+ * Counts words exactly once, in RocksDB: {@code WordCount BOOTSTRAP INPUT OUTPUT APPLICATION_ID STATE_DIRECTORY [CLIENT_PROPERTIES]}.
  *
  * Nothing is cached, so each word that is read writes its new count. It ends with 1 if Kafka Streams gives up.
  */
 public final class WordCount {
-    public static void main(String[] args) {
+    public static void main(String[] args) throws IOException {
         StreamsBuilder builder = new StreamsBuilder();
         builder.stream(args[1], Consumed.with(Serdes.String(), Serdes.String()))
             .flatMapValues(line -> List.of(line.split(" ")))
@@ -27,6 +29,11 @@ public final class WordCount {
             .to(args[2], Produced.with(Serdes.String(), Serdes.String()));
 
         Properties config = new Properties();
+        if (args.length > 5) {
+            try (var file = new FileReader(args[5])) {
+                config.load(file);
+            }
+        }
         config.put("bootstrap.servers", args[0]);
         config.put("application.id", args[3]);
         config.put("state.dir", args[4]);
