@@ -172,8 +172,8 @@ def contents() -> dict[str, bytes]:
     listed = subprocess.run(
         ["git", "ls-files", "--cached", "--others", "--exclude-standard", "-z"], cwd=ROOT, stdout=subprocess.PIPE, check=True
     )
-    # Of the directory tests, cargo needs only tests/tidy, which is a member of the workspace.
-    names = [name for name in listed.stdout.decode().split("\0") if name and not re.match(r"tests/(?!tidy/)", name)]
+    # Of the directory tests, cargo needs only the members of the workspace.
+    names = [name for name in listed.stdout.decode().split("\0") if name and not re.match(r"tests/(?!tidy/|launch/)", name)]
     files = {name: (ROOT / name).read_bytes() for name in names if (ROOT / name).is_file()}
     by_file: dict[str, list[tuple[str, Edit]]] = {}
     for rule in rules():
@@ -217,15 +217,17 @@ def make() -> pathlib.Path:
     return TREE
 
 
+def take_over(source: str, target: str) -> None:
+    """Libraries are replaced and never written into, so links to them will do. Cargo rewrites its other files in place."""
+    (os.link if source.endswith((".rlib", ".rmeta", ".so")) else shutil.copy2)(source, target)
+
+
 def cargo(*arguments: str, profile: str = "debug") -> bytes:
     """What cargo prints in the copy. Other crates are taken over from what is built already in that profile's directory."""
     make()
     ready, own = TARGET / profile, BUILD / profile
     if ready.is_dir() and not own.is_dir():
-        own.mkdir(parents=True)
-        # Libraries are replaced and never written into, so links to them will do; what cargo notes of them is rewritten in place.
-        for part, copy in {"deps": os.link, "build": shutil.copy2, ".fingerprint": shutil.copy2}.items():
-            shutil.copytree(ready / part, own / part, copy_function=copy, symlinks=True, ignore=shutil.ignore_patterns("*ottla*"))
+        shutil.copytree(ready / "build", own / "build", copy_function=take_over, symlinks=True, ignore=shutil.ignore_patterns("*ottla*"))
     environment = {**os.environ, "CARGO_TARGET_DIR": str(BUILD)}
     # Unoptimised, the simulators are so slow that a busy machine makes them look hung.
     optimised = "--config=profile.dev.package.ottla-jepsen.opt-level=1"
