@@ -146,7 +146,7 @@ impl Directory {
             ensure!(
                 !has_cluster_files(root),
                 "{} is missing, but the directory has the files of a cluster: restore it, or see \"If the directory is lost\" \
-                 in docs/security.md; a new cluster needs another directory",
+                 in docs/cluster-files.md; a new cluster needs another directory",
                 path.display()
             );
             Manifest {

@@ -178,7 +178,7 @@ impl Layout {
         ensure!(
             !options.renew || !self.nodes.is_empty(),
             "{directory} has no {}, so there is nothing to renew: name the cluster's own directory, or see \"If the directory is lost\" \
-             in docs/security.md",
+             in docs/cluster-files.md",
             directory::MANIFEST
         );
         let mut next = self.clone();
