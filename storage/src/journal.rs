@@ -23,8 +23,8 @@ use std::sync::{Arc, MutexGuard};
 use ottla_platform::sync::Mutex;
 
 use crate::clean_shutdown::CleanShutdownMarker;
-use crate::directory::{Fault, is_disk_full_error};
-use crate::fs::{File, Fs, OpenMode, read_exact_at, write_all_at};
+use crate::directory::Fault;
+use crate::fs::{File, Fs, OpenMode, write_all_at};
 use crate::ids::{LeaderEpoch, LogId, Offset};
 
 pub(crate) mod format;
@@ -34,7 +34,6 @@ mod tests;
 
 pub use format::{DecodeError, Entry, Records, decode_header, header};
 use format::{FORMAT_WITH_WRITE_AHEAD, FORMAT_WITHOUT_WRITE_AHEAD, FileFormat};
-use replay::READ_CHUNK_BYTES;
 pub(crate) use replay::{ReplayedJournal, replay};
 
 /// The name of the partition journal's file in a data directory.
@@ -276,25 +275,6 @@ impl Journal {
             inner.file.sync()?;
         }
         Ok(torn > 0)
-    }
-
-    /// Writes the journal's bytes again, so that the next sync stores them even if the previous
-    /// process left them only in the page cache (decision 0004). Call it only at startup.
-    pub(crate) fn write_again(&self) -> io::Result<()> {
-        let inner = self.lock();
-        let mut chunk = Vec::new();
-        for position in (0..inner.len).step_by(READ_CHUNK_BYTES) {
-            let left = usize::try_from(inner.len - position).unwrap_or(usize::MAX);
-            chunk.resize(left.min(READ_CHUNK_BYTES), 0);
-            read_exact_at(&*inner.file, &mut chunk, position)?;
-            match write_all_at(&*inner.file, &chunk, position) {
-                // Only a copy-on-write file system needs space for this, and a full disk must not
-                // keep the node from starting.
-                Err(error) if is_disk_full_error(&error) => break,
-                written => written?,
-            }
-        }
-        Ok(())
     }
 
     /// The logs whose latest journal record may have been lost to damage, or `None` if startup

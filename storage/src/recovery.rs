@@ -37,7 +37,7 @@ mod load;
 mod patch;
 mod salvage;
 mod scan;
-mod write_back;
+pub(crate) mod write_back;
 
 pub(crate) use load::{load, load_segments};
 pub(crate) use patch::HolePatch;

@@ -11,7 +11,7 @@ use crate::clean_shutdown::CleanShutdownMarker;
 use crate::fs::File;
 
 /// How many bytes of the journal are read with one call.
-pub(super) const READ_CHUNK_BYTES: usize = 1 << 20;
+const READ_CHUNK_BYTES: usize = 1 << 20;
 
 /// The result of reading a journal.
 #[derive(Debug)]

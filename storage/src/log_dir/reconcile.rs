@@ -81,7 +81,12 @@ pub(super) fn reconcile_journal(
             .map_err(Fault::into_source)?;
         journal.compact().map_err(Fault::into_source)?;
     } else if !was_clean && journal.was_intact_at_start() {
-        journal.write_again()?;
+        // After a failed sync, the last records may be only in the page cache, so a new file gets them
+        // (decision 0004). A full disk must not keep the node from starting.
+        match journal.compact() {
+            Ok(()) | Err(Fault::Full) => {}
+            Err(fault) => return Err(fault.into_source()),
+        }
     }
     journal.sync()
 }

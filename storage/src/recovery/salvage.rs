@@ -84,7 +84,7 @@ pub(super) fn salvage_segment(
     // cache, so check the bytes on disk too. If the disk has different bytes, the file is rewritten
     // from the page cache.
     let is_whole = matches!(&pieces[..], [IntactRange { bytes, .. }] if *bytes == (0..size))
-        && is_intact_on_disk(home, base, size)?;
+        && is_intact_on_disk(&*home.fs, &home.path(base, FileKind::Log), 0..size)?;
     let copies = pieces.iter().filter(|_| !is_whole).zip(file.iter().cycle());
     let mut parts: Vec<_> = copies
         .map(|(piece, file)| {

@@ -37,8 +37,8 @@ struct ScannedSegment {
     /// Whether intact batches may follow the damage, which begins at byte position `size`. If so,
     /// the bytes from there on are copied to an `.aside` file before the segment is truncated.
     has_batches_after_damage: bool,
-    /// Whether the segment has unsynced batches that could not be written again.
-    may_be_only_cached: bool,
+    /// The position of the first batch that is not known to be synced.
+    unsynced_from: Option<u64>,
 }
 
 /// The result of scanning a whole log, before the contents of any file are changed.
@@ -206,7 +206,7 @@ fn scan_segment(
         end: order,
         is_hole: false,
         has_batches_after_damage: false,
-        may_be_only_cached: false,
+        unsynced_from: None,
     };
     let hole = read_placeholder_header(&*file, file_size).map_err(Fault::from_io_error)?;
     if let Some(header) = hole.filter(|header| header.base_offset() == base) {
@@ -218,7 +218,9 @@ fn scan_segment(
         scanned.add_batch(&header);
     } else {
         let mut rewriter = None;
+        let mut unsynced_from = None;
         scanned.scan_batches(next, state, epochs, |position, batch| {
+            unsynced_from.get_or_insert(position);
             let rewriter = match &mut rewriter {
                 Some(rewriter) => rewriter,
                 None => rewriter.insert(Rewriter::new(
@@ -231,8 +233,9 @@ fn scan_segment(
             rewriter.add(batch)
         })?;
         if let Some(rewriter) = rewriter {
-            scanned.may_be_only_cached = !rewriter.finish()?;
+            rewriter.finish()?;
         }
+        scanned.unsynced_from = unsynced_from;
     }
     Ok(scanned)
 }
@@ -448,8 +451,9 @@ fn apply_scan_result_to_files(
             scanned.size,
             at + 1 == count,
         )?;
-        if scanned.may_be_only_cached {
-            scanned.file = store_if_only_cached(home, scanned.base, scanned.file, scanned.size)?;
+        if let Some(start) = scanned.unsynced_from {
+            scanned.file =
+                store_if_only_cached(home, scanned.base, scanned.file, start..scanned.size)?;
         }
         if context.is_disk_full {
             // An old index could point to bytes that were truncated.

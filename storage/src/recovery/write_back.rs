@@ -5,13 +5,16 @@
 //! (decision 0004). It writes the very bytes that it has checked, because the kernel may drop such a
 //! page at any moment.
 //!
-//! The scan skips a segment that has another hard link, or whose disk is almost full. That segment
-//! is compared with the disk instead, and stored again only if they differ.
+//! The scan skips a segment that has another hard link, or whose disk is almost full. A write can
+//! also be in vain: ext4 may sync it without an error, and go on reading those blocks as zeros. So
+//! each segment is compared with the disk afterwards, and is copied if nothing else helps.
 
+use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
-use super::{Fault, FileKind, Offset, OpenError, ReadError, SegmentDir, open_segment_if_exists};
-use crate::fs::{File, try_enable_direct_io, write_all_at};
+use super::{Fault, FileKind, Offset, OpenError, ReadError, SegmentDir};
+use crate::fs::{File, Fs, OpenMode, open_if_exists, try_enable_direct_io, write_all_at};
 use crate::segment::linked::{self, HardLinkStatus};
 use crate::segment::reader::BatchReader;
 use crate::time::WallMillis;
@@ -44,14 +47,14 @@ impl Rewriter {
         position: u64,
     ) -> Result<Self, Fault> {
         let stat = file.stat().map_err(Fault::from_io_error)?;
-        let links = linked::classify_hard_links(&*file, &home.path(base, FileKind::Log))
-            .map_err(Fault::from_io_error)?;
+        let path = home.path(base, FileKind::Log);
+        let links = linked::classify_hard_links(&*file, &path).map_err(Fault::from_io_error)?;
         let needed = stat.len.saturating_sub(position) + FREE_BYTES_MIN;
         let space = home.fs.space(&home.dir);
         let is_short_of_space = space.is_ok_and(|space| space.available < needed);
         // If the disk cannot be read directly, a rewrite is the only protection.
         let has_skipped = links != HardLinkStatus::Own
-            || (is_short_of_space && open_uncached(home, base)?.is_some());
+            || (is_short_of_space && open_uncached(&*home.fs, &path)?.is_some());
         Ok(Self {
             file,
             modified: stat.modified,
@@ -101,53 +104,68 @@ impl Rewriter {
     }
 }
 
-/// Stores the first `size` bytes of a segment that the scan has not rewritten, unless the disk has
-/// them. Returns the file to use from now on, which is a copy if the segment has another hard link.
+/// Stores the batches in `bytes`, which end a synced segment, unless the disk has them. Returns the
+/// file to use from now on, which may be a copy.
 pub(super) fn store_if_only_cached(
     home: &SegmentDir,
     base: Offset,
     file: Arc<dyn File>,
-    size: u64,
+    bytes: Range<u64>,
 ) -> Result<Arc<dyn File>, OpenError> {
-    if is_intact_on_disk(home, base, size)? {
+    let path = home.path(base, FileKind::Log);
+    if is_intact_on_disk(&*home.fs, &path, bytes.clone())? {
         return Ok(file);
     }
-    let path = home.path(base, FileKind::Log);
     let links = linked::classify_hard_links(&*file, &path).map_err(Fault::from_io_error)?;
-    if links != HardLinkStatus::Own {
-        return Ok(linked::replace_with_copy(&*home.fs, &path, &*file, size)?);
+    if links == HardLinkStatus::Own {
+        let mut rewriter = Rewriter::new(home, base, Arc::clone(&file), bytes.start)?;
+        rewriter.has_skipped = false;
+        let mut reader = BatchReader::new(&*file, bytes.end, CHUNK_BYTES);
+        reader.seek(bytes.start);
+        let unreadable = |source| ReadError::Segment { base, source };
+        while let Some(batch) = reader.next().map_err(unreadable)? {
+            rewriter.add(batch.bytes())?;
+        }
+        if !rewriter.finish()? {
+            return Err(Fault::Full.into());
+        }
+        file.sync().map_err(Fault::Sync)?;
+        if is_intact_on_disk(&*home.fs, &path, bytes.clone())? {
+            return Ok(file);
+        }
     }
-    let mut rewriter = Rewriter::new(home, base, Arc::clone(&file), 0)?;
-    rewriter.has_skipped = false;
-    let mut reader = BatchReader::new(&*file, size, CHUNK_BYTES);
-    let unreadable = |source| ReadError::Segment { base, source };
-    while let Some(batch) = reader.next().map_err(unreadable)? {
-        rewriter.add(batch.bytes())?;
-    }
-    if !rewriter.finish()? {
-        return Err(Fault::Full.into());
-    }
-    file.sync().map_err(Fault::Sync)?;
-    Ok(Arc::clone(&file))
+    let copy = linked::replace_with_copy(&*home.fs, &path, &*file, bytes.end)?;
+    home.fs
+        .sync_dir(&home.dir)
+        .map_err(Fault::from_sync_dir_error)?;
+    Ok(copy)
 }
 
 /// Opens a segment for reads that bypass the page cache, if the file system allows that.
-fn open_uncached(home: &SegmentDir, base: Offset) -> Result<Option<Arc<dyn File>>, Fault> {
-    Ok(open_segment_if_exists(home, base)?.filter(|file| try_enable_direct_io(&**file)))
+fn open_uncached(fs: &dyn Fs, path: &Path) -> Result<Option<Arc<dyn File>>, Fault> {
+    let found = open_if_exists(fs, path, OpenMode::Read).map_err(Fault::from_io_error)?;
+    Ok(found.filter(|file| try_enable_direct_io(&**file)))
 }
 
-/// Whether the segment has the same batches on the disk as in the page cache. Returns true if the
-/// page cache cannot be bypassed.
-pub(super) fn is_intact_on_disk(home: &SegmentDir, base: Offset, size: u64) -> Result<bool, Fault> {
-    let Some(cached) = open_segment_if_exists(home, base)? else {
+/// Whether `bytes` of a segment are the same batches on the disk as in the page cache. Returns true
+/// if the page cache cannot be bypassed.
+pub(crate) fn is_intact_on_disk(
+    fs: &dyn Fs,
+    path: &Path,
+    bytes: Range<u64>,
+) -> Result<bool, Fault> {
+    let Some(cached) = open_if_exists(fs, path, OpenMode::Read).map_err(Fault::from_io_error)?
+    else {
         return Ok(false);
     };
-    let Some(stored) = open_uncached(home, base)? else {
+    let Some(stored) = open_uncached(fs, path)? else {
         return Ok(true);
     };
-    let mut cached = BatchReader::new(&*cached, size, CHUNK_BYTES);
-    let mut stored = BatchReader::new(&*stored, size, CHUNK_BYTES);
+    let mut cached = BatchReader::new(&*cached, bytes.end, CHUNK_BYTES);
+    let mut stored = BatchReader::new(&*stored, bytes.end, CHUNK_BYTES);
     stored.enable_direct_io();
+    cached.seek(bytes.start);
+    stored.seek(bytes.start);
     loop {
         match (cached.next(), stored.next()) {
             (Ok(None), Ok(None)) => return Ok(true),

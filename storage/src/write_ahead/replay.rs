@@ -22,7 +22,9 @@ use crate::fs::{DirEntry, File, Fs, OpenMode, open_if_exists, read_exact_at, wri
 use crate::ids::Offset;
 use crate::journal::{JournalError, LogKey, LogState};
 use crate::log_dir::names::log_dir_name;
+use crate::recovery::write_back::is_intact_on_disk;
 use crate::segment::FileKind;
+use crate::segment::linked::replace_with_copy;
 
 /// The state of each log, as recorded in the data directory's partition journal.
 pub(crate) type LogStates = BTreeMap<LogKey, LogState>;
@@ -283,7 +285,28 @@ impl SegmentEntries<'_> {
             write_all_at(&*file, entry.batches, entry.position.into())
                 .map_err(Fault::from_io_error)?;
         }
-        file.sync().map_err(Fault::Sync)
+        file.sync().map_err(Fault::Sync)?;
+        if !self.is_on_disk(fs)? {
+            let size = file.stat().map_err(Fault::from_io_error)?.len;
+            replace_with_copy(fs, &self.segment, &*file, size)?;
+            fs.sync_dir(&self.log_dir)
+                .map_err(Fault::from_sync_dir_error)?;
+        }
+        Ok(())
+    }
+
+    /// After a failed sync, ext4 may sync the same bytes again without storing them (decision 0004).
+    fn is_on_disk(&self, fs: &dyn Fs) -> Result<bool, Fault> {
+        let start = |entry: &Entry<'_>| u64::from(entry.position);
+        let end = |entry: &Entry<'_>| start(entry) + entry.batches.len() as u64;
+        for run in self.entries.chunk_by(|one, next| end(one) == start(next)) {
+            if let Some((first, last)) = run.first().zip(run.last())
+                && !is_intact_on_disk(fs, &self.segment, start(first)..end(last))?
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Decides why this segment's file is missing. Returns `true` if it was lost, and `false` if
