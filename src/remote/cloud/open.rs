@@ -253,6 +253,8 @@ fn google(bucket: &str, config: &RemoteConfig) -> Built<Clients> {
         .into_iter()
         .fold(builder, GoogleCloudStorageBuilder::with_base_url)
         .with_bucket_name(bucket)
+        // Deleting several objects at once needs the JSON API, which a proxy or an emulator may lack.
+        .with_disable_bulk_delete(true)
         .with_config(Google::Client(ClientConfigKey::AllowHttp), "true")
         .with_http_connector(Connector::new(config, None));
     Clients::of(&|retry| {

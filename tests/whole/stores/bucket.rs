@@ -15,6 +15,8 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 /// It is valid base64, so it also serves as a key for Azure.
 pub(super) const SECRET: &str = "TheSecretOfTheBucket";
+pub(super) const GOOGLE_KEY: &str =
+    r#"{"private_key":"","private_key_id":"","client_email":"","disable_oauth":true}"#;
 const PIECE_BYTES: usize = 128 << 10;
 
 #[derive(Clone, Debug)]
@@ -83,10 +85,11 @@ impl Bucket {
     }
 
     pub(super) fn open(&self, scheme: &str, timeout_ms: u64) -> Cloud {
+        let secret = if scheme == "gs" { GOOGLE_KEY } else { SECRET };
         let flags = [
             ("endpoint", format!("http://{}", self.address)),
             ("access.key", "me".to_owned()),
-            ("secret.key", SECRET.to_owned()),
+            ("secret.key", secret.to_owned()),
             ("request.timeout.ms", timeout_ms.to_string()),
         ];
         let flags = flags

@@ -7,15 +7,13 @@ use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::bucket::{Bucket, SECRET, refusal};
+use super::bucket::{Bucket, GOOGLE_KEY, SECRET, refusal};
 use crate::lab::keys::parameters;
 use crate::lab::run::{Done, command, finish};
 use crate::lab::{Lab, assert_says, free_address};
 
 /// What the command says once it has listed an empty bucket.
 const REACHED: [&str; 1] = ["holds no backup"];
-const GOOGLE_KEY: &str =
-    r#"{"private_key":"","private_key_id":"","client_email":"","disable_oauth":true}"#;
 
 /// Lists the backups with these variables, and with keys for S3 and Azure in the environment.
 fn list(scheme: &str, endpoint: &str, variables: &[(&str, &str)]) -> Done {

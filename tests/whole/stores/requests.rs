@@ -169,6 +169,21 @@ async fn a_deletion_names_exactly_the_objects_that_the_store_keeps() {
     assert_eq!(refused(&confused, "s3", "a").await, None);
 }
 
+/// The library would send a batch to Google's JSON API, although all other requests go to its XML API.
+#[tokio::test]
+async fn objects_at_google_are_deleted_one_by_one() {
+    let bucket = Bucket::with(|request| {
+        let is_held = request.head.starts_with("DELETE /b/p%2Fheld");
+        Some(if is_held {
+            refusal("403 Forbidden", "RetentionPolicyNotMet", "")
+        } else {
+            ("204 No Content".to_owned(), Vec::new())
+        })
+    });
+    assert_eq!(refused(&bucket, "gs", "a held b").await.unwrap(), "held");
+    assert!(!bucket.has_seen("POST"));
+}
+
 #[tokio::test]
 async fn a_foreign_key_does_not_spoil_a_listing() {
     let bucket = Bucket::with(|_| None);
