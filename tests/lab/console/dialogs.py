@@ -87,6 +87,10 @@ QUEUE = "queue create @", "produce @", "consume @ --queue @ --reject -n 1"
 DELETED = *TOPIC, "topic delete @ --yes"
 SCHEMA = ("schema register @ - --format avro",)
 USER = ("user create @",)
+SCHEDULE = "topic create @.out -p 1", "topic create @ --deliver-to @.out -c schedule.replace=true"
+WAITING = *SCHEDULE, "produce @ --key k --at +1h"
+PAUSED = *SCHEDULE, "schedule pause @"
+REFUSED = *PAUSED, "produce @ --key k", "topic alter @.out --set max.message.bytes=70", "schedule resume @"
 #: The standard input of each command of a setup: a record, a schema and a password.
 INPUT = '"string"'
 
@@ -125,6 +129,11 @@ DIALOGS = [
            prepare=filtered("request.slow.ms")),
     Dialog("create a user", "access", "Create user", ("Create",), "user create", fields={"name": "@", "password": "first"}),
     Dialog("change a password", "access", "Password", ("Change",), "user passwd", USER, {"password": "second"}, "@"),
+    Dialog("cancel a record", "schedules/@", "Cancel record", ("Cancel record",), "schedule cancel", WAITING),
+    Dialog("cancel by key", "schedules/@", "Cancel by key", ("Look up", "Cancel record"), "schedule cancel", WAITING, {"key": "k"}),
+    Dialog("pause a schedule", "schedules/@", "Pause", ("Pause",), "schedule pause", SCHEDULE),
+    Dialog("resume a schedule", "schedules/@", "Resume", ("Resume",), "schedule resume", PAUSED),
+    Dialog("skip a record", "schedules/@", "Skip", ("Skip",), "schedule skip", REFUSED),
     Dialog("delete a user", "access", "Delete", ("Delete",), "user delete", USER, row="@"),
     Dialog("add a Deny", "access/acls", "Add ACL", ("Add", "Add anyway"), "acl add", ("acl add --allow @ --operation read --topic @",),
            {"permission": "deny", "user": "@", "name": "@"}),
