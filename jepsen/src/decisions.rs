@@ -256,6 +256,7 @@ mod tests {
         PartitionImage {
             replicas: ids(replicas),
             directories: Vec::new(),
+            lost_in: Vec::new(),
             isr: ids(isr),
             elr: Vec::new(),
             last_known_elr: Vec::new(),

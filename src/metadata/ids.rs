@@ -182,29 +182,6 @@ pub const DIRECTORY_UNASSIGNED: DirectoryId = DirectoryId::new(Uuid::from_u128(1
 /// The directory id of a replica that its broker cannot use or cannot find.
 pub const DIRECTORY_LOST: DirectoryId = DirectoryId::new(Uuid::from_u128(2));
 
-/// The UUID versions of a real directory's id, and of the same id while it stands for a lost replica.
-const DIRECTORY_VERSION: u128 = 4;
-const LOST_DIRECTORY_VERSION: u128 = 15;
-
-/// The id that the metadata store for a replica that is lost in `directory`, for example while that
-/// disk hangs. Unlike [`DIRECTORY_LOST`], it still tells which directory has the log.
-pub fn lost_in(directory: DirectoryId) -> DirectoryId {
-    replace_version(directory, DIRECTORY_VERSION, LOST_DIRECTORY_VERSION).unwrap_or(DIRECTORY_LOST)
-}
-
-/// The directory from which [`lost_in`] has made `stored`, if it has.
-pub(crate) fn directory_of_lost_replica(stored: DirectoryId) -> Option<DirectoryId> {
-    replace_version(stored, LOST_DIRECTORY_VERSION, DIRECTORY_VERSION)
-}
-
-fn replace_version(id: DirectoryId, old: u128, new: u128) -> Option<DirectoryId> {
-    const VERSION_SHIFT: u32 = 76;
-    let bits = id.uuid().as_u128();
-    let has_version =
-        id.uuid().get_variant() == uuid::Variant::RFC4122 && (bits >> VERSION_SHIFT) & 0xf == old;
-    has_version.then(|| DirectoryId::new(Uuid::from_u128(bits ^ ((old ^ new) << VERSION_SHIFT))))
-}
-
 /// The directory id of a replica whose log is damaged or conflicts with the leader's log. Such a
 /// replica counts as offline, so it cannot join the ISR. Unlike a lost replica, a damaged replica
 /// still serves its intact records if no other replica can lead.

@@ -27,6 +27,7 @@ mod partition;
 mod quotas;
 mod recovery;
 mod remote;
+mod replica_directory;
 mod topics;
 mod users;
 
@@ -53,6 +54,7 @@ pub use partition::{PartitionImage, RecoveryState, is_under_replicated};
 pub use quotas::QuotasImage;
 pub use recovery::{COUNTER_MARGIN, KEEPING_SETTINGS, QuorumRecovery, SurvivingLog};
 pub use remote::RemoteImage;
+pub use replica_directory::ReplicaDirectory;
 pub(crate) use topics::squashed_name;
 pub use topics::{TopicImage, TopicsImage};
 pub use users::UsersImage;

@@ -254,6 +254,7 @@ impl TestBroker {
         PartitionImage {
             replicas: replicas.to_vec(),
             directories: vec![self.dir.id(); replicas.len()],
+            lost_in: Vec::new(),
             isr: isr.to_vec(),
             elr: Vec::new(),
             last_known_elr: Vec::new(),

@@ -150,6 +150,7 @@ mod tests {
             let partition = PartitionImage {
                 replicas: ids(&[1, 2, 3]),
                 directories: Vec::new(),
+                lost_in: Vec::new(),
                 isr: ids(isr),
                 elr: ids(elr),
                 last_known_elr: Vec::new(),

@@ -24,7 +24,7 @@ use ottla_storage::ids::DirectoryId;
 
 use crate::Sessions;
 use crate::command::{BrokerState, ChangeBroker, ChangeBrokerError, RegisterBroker, RegisterError};
-use crate::decide::missing_disks::lost_directory_id;
+use crate::decide::missing_disks::lost_directory;
 use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings, features};
 
@@ -407,7 +407,7 @@ fn remove_from_isrs(
         }
         ReplicaIntegrity::Lost(missing) => {
             update.remove_from_isr_and_elr(broker);
-            update.set_directory(broker, lost_directory_id(image, missing));
+            update.set_directory(broker, lost_directory(image, missing));
         }
     };
     let is_last = update_matching_partitions(

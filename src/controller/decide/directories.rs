@@ -23,7 +23,7 @@ use ottla_storage::ids::DirectoryId;
 use crate::Sessions;
 use crate::command::{AssignReplicaError, AssignReplicas, AssignedReplicas, ChangeBrokerError};
 use crate::decide::brokers::registration_if_epoch_current;
-use crate::decide::missing_disks::{is_directory_awaited, is_directory_missing, lost_directory_id};
+use crate::decide::missing_disks::{is_directory_awaited, is_directory_missing, lost_directory};
 use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::{Decision, RECORDS_PER_STEP_MAX, Settings};
 
@@ -148,8 +148,8 @@ impl DirectoryAssigner<'_> {
             update.mark_log_as_possibly_replaced(id);
         }
         let stored = match to {
-            Location::Lost => lost_directory_id(self.image, home),
-            _ => directory,
+            Location::Lost => lost_directory(self.image, home),
+            _ => directory.into(),
         };
         update.set_directory(id, stored);
         if !self.broker.is_online(directory) && to != Location::Damaged {

@@ -160,7 +160,7 @@ fn remove_failed_directories(
         |update| {
             update.remove_from_isr(id);
             if is_unplaced(update.state_before_update()) {
-                update.set_directory(id, DIRECTORY_LOST);
+                update.set_directory(id, DIRECTORY_LOST.into());
             }
         },
     );

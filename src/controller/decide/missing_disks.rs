@@ -6,17 +6,16 @@
 //! directory only while another member has its own.
 
 use ottla_metadata::feature::Feature;
-use ottla_metadata::ids::{DIRECTORY_LOST, lost_in};
+use ottla_metadata::image::ReplicaDirectory;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionImage};
 use ottla_storage::ids::DirectoryId;
 
 use crate::decide::recovery::available_replicas;
 
-/// The directory id to store for a lost replica. It keeps naming the replica's `home`, if the feature
+/// What to store for a lost replica. It keeps naming the replica's `home`, if the feature
 /// level allows that.
-pub(super) fn lost_directory_id(image: &MetadataImage, home: Option<DirectoryId>) -> DirectoryId {
-    home.filter(|_| image.supports(Feature::LostDirectories))
-        .map_or(DIRECTORY_LOST, lost_in)
+pub(super) fn lost_directory(image: &MetadataImage, home: Option<DirectoryId>) -> ReplicaDirectory {
+    ReplicaDirectory::lost(home.filter(|_| image.supports(Feature::LostDirectories)))
 }
 
 /// Whether the broker's registration lacks the directory that holds its replica.
@@ -61,7 +60,9 @@ pub(super) fn replicas_without_disks<'a>(
 /// asked for the log, it starts an empty one, and the report of that directory is accepted.
 pub(crate) fn only_replica_without_home(partition: &PartitionImage) -> Option<BrokerId> {
     match partition.replicas[..] {
-        [only] if partition.stored_directory_of(only) == Some(DIRECTORY_LOST) => Some(only),
+        [only] if partition.stored_directory_of(only) == Some(ReplicaDirectory::lost(None)) => {
+            Some(only)
+        }
         _ => None,
     }
 }

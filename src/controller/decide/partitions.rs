@@ -40,6 +40,7 @@ use ottla_config::MinInsyncReplicas;
 use ottla_metadata::feature::Feature;
 use ottla_metadata::ids::{DIRECTORY_UNASSIGNED, Location};
 use ottla_metadata::image::Ailment;
+use ottla_metadata::image::ReplicaDirectory;
 use ottla_metadata::image::{Assignments, RecoveryState};
 use ottla_metadata::record::PartitionChange;
 use ottla_metadata::{
@@ -168,7 +169,7 @@ pub(super) struct PartitionUpdate<'a> {
     appointed: Option<BrokerId>,
     awaited: Awaited,
     /// The replicas that get a new directory in this change.
-    moved: Vec<(BrokerId, DirectoryId)>,
+    moved: Vec<(BrokerId, ReplicaDirectory)>,
     min_insync_replicas: MinInsyncReplicas,
     is_unclean_election_allowed: bool,
     /// Whether this update has elected a replica that only that setting allows.
@@ -291,7 +292,7 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Sets the directory that holds the broker's replica.
-    pub(super) fn set_directory(&mut self, broker: BrokerId, directory: DirectoryId) {
+    pub(super) fn set_directory(&mut self, broker: BrokerId, directory: ReplicaDirectory) {
         self.moved.push((broker, directory));
     }
 
@@ -310,7 +311,7 @@ impl<'a> PartitionUpdate<'a> {
         for added in &self.adding {
             let directory = sole_directory_of_broker(self.eligibility.image, *added);
             self.moved
-                .extend(directory.map(|directory| (*added, directory)));
+                .extend(directory.map(|directory| (*added, directory.into())));
         }
     }
 
@@ -459,24 +460,23 @@ impl<'a> PartitionUpdate<'a> {
 
     /// The directories of all replicas, or `None` if no replica has a new directory.
     fn directories_if_changed(&self) -> Option<Vec<[u8; 16]>> {
-        let is_news = |(broker, directory): &(BrokerId, DirectoryId)| {
+        let is_news = |(broker, directory): &(BrokerId, ReplicaDirectory)| {
             self.replicas.contains(broker)
                 && self.old.stored_directory_of(*broker) != Some(*directory)
         };
         if !self.moved.iter().any(is_news) {
             return None;
         }
-        let directories = self.replicas.iter().map(|replica| {
-            let directory = self.directory_of(*replica);
-            directory
-                .unwrap_or(DIRECTORY_UNASSIGNED)
-                .uuid()
-                .into_bytes()
-        });
-        Some(directories.collect())
+        let stored = self.replicas.iter().map(|id| self.stored_directory_of(*id));
+        let stored = stored.map(|it| it.unwrap_or_else(|| DIRECTORY_UNASSIGNED.into()));
+        Some(ReplicaDirectory::encode(&stored.collect::<Vec<_>>()))
     }
 
     fn directory_of(&self, broker: BrokerId) -> Option<DirectoryId> {
+        self.stored_directory_of(broker).map(|it| it.reported)
+    }
+
+    fn stored_directory_of(&self, broker: BrokerId) -> Option<ReplicaDirectory> {
         let moved = self.moved.iter().find(|(moved, _)| *moved == broker);
         moved.map_or_else(
             || self.old.stored_directory_of(broker),

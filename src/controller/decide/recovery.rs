@@ -440,7 +440,7 @@ fn forced_election_records(
     let mut update = PartitionUpdate::with_topic_settings(settings, image, topic, partition);
     update.force_leader(leader);
     if is_directory_awaited(image, partition, leader) {
-        update.set_directory(leader, DIRECTORY_UNASSIGNED);
+        update.set_directory(leader, DIRECTORY_UNASSIGNED.into());
     }
     let mut records = update.build_records(topic.id(), index)?;
     records.is_unclean = is_chosen;

@@ -3,11 +3,10 @@
 //! (invariant M3).
 
 use ottla_storage::ids::{DirectoryId, LeaderEpoch};
-use uuid::Uuid;
 
-use crate::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED, Location, directory_of_lost_replica};
-use crate::image::RecordError;
+use crate::ids::{DIRECTORY_UNASSIGNED, Location};
 use crate::image::digest::Digest;
+use crate::image::{RecordError, ReplicaDirectory};
 use crate::record::{PartitionChange, PartitionState};
 use crate::{BrokerId, PartitionEpoch, PartitionIndex, TopicId};
 
@@ -34,9 +33,10 @@ pub enum RecoveryState {
 pub struct PartitionImage {
     /// The replicas in order of preference. The first one is the preferred leader.
     pub replicas: Vec<BrokerId>,
-    /// The directory id of each replica as it is stored, in the order of `replicas`. Read it with
-    /// [`Self::directory_of`] or [`Self::home_of`].
+    /// The directory of each replica as its broker has reported it, in the order of `replicas`.
     pub directories: Vec<DirectoryId>,
+    /// The lost replicas whose directories are known. Always empty below feature level 29.
+    pub lost_in: Vec<(BrokerId, DirectoryId)>,
     /// The in-sync replicas.
     pub isr: Vec<BrokerId>,
     /// The eligible leader replicas, which are outside the ISR but have every committed record
@@ -80,25 +80,45 @@ impl PartitionImage {
     /// The directory of a replica as its broker has reported it. That is `DIRECTORY_LOST` while the
     /// broker cannot use the replica.
     pub fn directory_of(&self, broker: BrokerId) -> Option<DirectoryId> {
-        let stored = self.stored_directory_of(broker)?;
-        Some(directory_of_lost_replica(stored).map_or(stored, |_| DIRECTORY_LOST))
+        let at = self
+            .replicas
+            .iter()
+            .position(|replica| *replica == broker)?;
+        self.directories.get(at).copied()
     }
 
     /// The data directory that holds a replica's log, if the metadata name it. From feature level
     /// 29 on, they also do while the replica is lost.
     pub fn home_of(&self, broker: BrokerId) -> Option<DirectoryId> {
         let stored = self.stored_directory_of(broker)?;
-        let home = directory_of_lost_replica(stored).unwrap_or(stored);
+        let home = stored.lost_in.unwrap_or(stored.reported);
         (Location::of(home) == Location::Directory).then_some(home)
     }
 
-    /// The entry of `directories` that belongs to a replica.
-    pub fn stored_directory_of(&self, broker: BrokerId) -> Option<DirectoryId> {
-        let at = self
-            .replicas
-            .iter()
-            .position(|replica| *replica == broker)?;
-        self.directories.get(at).copied()
+    /// All that the metadata say about the place of a replica.
+    pub fn stored_directory_of(&self, broker: BrokerId) -> Option<ReplicaDirectory> {
+        let lost = self.lost_in.iter().find(|(id, _)| *id == broker);
+        Some(ReplicaDirectory {
+            reported: self.directory_of(broker)?,
+            lost_in: lost.map(|(_, home)| *home),
+        })
+    }
+
+    /// What [`Self::stored_directory_of`] returns for each of `replicas`. A new one is unassigned.
+    fn stored_directories(&self, replicas: &[BrokerId]) -> Vec<ReplicaDirectory> {
+        let stored = replicas.iter().map(|id| self.stored_directory_of(*id));
+        stored
+            .map(|it| it.unwrap_or_else(|| DIRECTORY_UNASSIGNED.into()))
+            .collect()
+    }
+
+    /// `all` is in the order of the replicas.
+    fn set_directories(&mut self, all: &[ReplicaDirectory]) {
+        self.directories = all.iter().map(|it| it.reported).collect();
+        let places = self.replicas.iter().zip(all);
+        self.lost_in = places
+            .filter_map(|(id, it)| Some((*id, it.lost_in?)))
+            .collect();
     }
 
     /// Whether a broker has reported its replica as damaged.
@@ -157,9 +177,10 @@ impl PartitionImage {
     }
 
     pub(super) fn from_record(state: &PartitionState) -> Result<Self, RecordError> {
-        let partition = Self {
+        let mut partition = Self {
             replicas: parse_broker_ids(&state.replicas)?,
-            directories: parse_directories(&state.directories, state.replicas.len())?,
+            directories: Vec::new(),
+            lost_in: Vec::new(),
             isr: parse_broker_ids(&state.isr)?,
             elr: parse_broker_ids(&state.elr)?,
             last_known_elr: parse_broker_ids(&state.last_known_elr)?,
@@ -175,6 +196,10 @@ impl PartitionImage {
             outsider_epoch: None,
             is_handing_over: false,
         };
+        partition.set_directories(&ReplicaDirectory::decode(
+            &state.directories,
+            state.replicas.len(),
+        )?);
         partition.check_invariants()?;
         Ok(partition)
     }
@@ -184,16 +209,10 @@ impl PartitionImage {
         if let Some(replicas) = &change.replicas {
             next.replicas = parse_broker_ids(replicas)?;
             // A replica keeps its directory when the change doesn't name directories.
-            let kept = next
-                .replicas
-                .iter()
-                .map(|replica| self.stored_directory_of(*replica));
-            next.directories = kept
-                .map(|dir| dir.unwrap_or(DIRECTORY_UNASSIGNED))
-                .collect();
+            next.set_directories(&self.stored_directories(&next.replicas));
         }
         if let Some(named) = &change.directories {
-            next.directories = parse_directories(named, next.replicas.len())?;
+            next.set_directories(&ReplicaDirectory::decode(named, next.replicas.len())?);
         }
         replace_broker_ids_if_given(&mut next.isr, change.isr.as_ref())?;
         replace_broker_ids_if_given(&mut next.elr, change.elr.as_ref())?;
@@ -264,11 +283,9 @@ impl PartitionImage {
     /// The partition as the feature levels below 29 store it, or `None` if that makes no
     /// difference.
     pub(super) fn below_level_29(&self) -> Option<Self> {
-        let is_lost = |stored: &DirectoryId| directory_of_lost_replica(*stored).is_some();
-        let differs = self.outsider_epoch.is_some() || self.directories.iter().any(is_lost);
-        let reported = self.replicas.iter().filter_map(|id| self.directory_of(*id));
+        let differs = self.outsider_epoch.is_some() || !self.lost_in.is_empty();
         differs.then(|| Self {
-            directories: reported.collect(),
+            lost_in: Vec::new(),
             outsider_epoch: None,
             ..self.clone()
         })
@@ -352,6 +369,11 @@ impl PartitionImage {
             digest.write_i32(-2);
             digest.write_i32(epoch.get());
         }
+        for (id, home) in &self.lost_in {
+            digest.write_i32(-3);
+            digest.write_i32(id.get());
+            digest.write_uuid(home.uuid().into_bytes());
+        }
         digest.finish()
     }
 
@@ -362,13 +384,12 @@ impl PartitionImage {
             .directories
             .iter()
             .all(|dir| *dir == DIRECTORY_UNASSIGNED);
-        let directories = self.directories.iter().map(|dir| dir.uuid().into_bytes());
         PartitionState {
             replicas: raw_broker_ids(&self.replicas),
             directories: if is_unassigned {
                 Vec::new()
             } else {
-                directories.collect()
+                ReplicaDirectory::encode(&self.stored_directories(&self.replicas))
             },
             isr: raw_broker_ids(&self.isr),
             elr: raw_broker_ids(&self.elr),
@@ -402,19 +423,6 @@ fn replace_broker_ids_if_given(
         *list = parse_broker_ids(named)?;
     }
     Ok(())
-}
-
-fn parse_directories(named: &[[u8; 16]], replicas: usize) -> Result<Vec<DirectoryId>, RecordError> {
-    if named.is_empty() {
-        return Ok(vec![DIRECTORY_UNASSIGNED; replicas]);
-    }
-    if named.len() != replicas {
-        return Err(RecordError::Field("directories"));
-    }
-    Ok(named
-        .iter()
-        .map(|id| DirectoryId::new(Uuid::from_bytes(*id)))
-        .collect())
 }
 
 fn parse_leader(raw: i32) -> Result<Option<BrokerId>, RecordError> {

@@ -19,8 +19,10 @@ use ottla_storage::ids::{DirectoryId, LeaderEpoch};
 use ottla_storage::time::WallMillis;
 
 use crate::feature::Feature;
-use crate::ids::{DIRECTORY_UNASSIGNED, Incarnation, Location};
-use crate::image::{ASSIGNMENTS, Assignments, MetadataImage, Rejection, TopicImage, squashed_name};
+use crate::ids::{Incarnation, Location};
+use crate::image::{
+    ASSIGNMENTS, Assignments, MetadataImage, Rejection, ReplicaDirectory, TopicImage, squashed_name,
+};
 use crate::node::{NodeRecord, Seat};
 use crate::record::{FEATURE, PartitionState, Record, Resource};
 use crate::remote::GENERATION_MARGIN;
@@ -251,9 +253,12 @@ impl QuorumRecovery {
     ) {
         let bytes = |directory: DirectoryId| directory.uuid().into_bytes();
         let location = |id| Location::of(DirectoryId::new(uuid::Uuid::from_bytes(id)));
-        state
-            .directories
-            .resize(state.replicas.len(), bytes(DIRECTORY_UNASSIGNED));
+        // A lost replica goes on naming its directory, so that the partition waits for that disk.
+        let stored = ReplicaDirectory::decode(&state.directories, state.replicas.len());
+        let homes = stored.into_iter().flatten();
+        state.directories = homes
+            .map(|it| bytes(it.lost_in.unwrap_or(it.reported)))
+            .collect();
         for log in logs {
             let holds_it = |named| logs.iter().any(|it| bytes(it.directory) == named);
             let mut replicas = state.replicas.iter().zip(&mut state.directories);

@@ -229,6 +229,7 @@ mod tests {
                 recovery_state: RecoveryState::Recovered,
                 unclean_epoch: None,
                 outsider_epoch: None,
+                lost_in: Vec::new(),
                 is_handing_over: false,
             };
             (1..=6)

@@ -27,6 +27,7 @@ impl TestBroker {
         let mut partition = PartitionImage {
             replicas: vec![LOCAL_BROKER, OTHER_BROKER],
             directories: vec![self.dir.id(); 2],
+            lost_in: Vec::new(),
             isr: vec![OTHER_BROKER],
             elr: Vec::new(),
             last_known_elr: Vec::new(),

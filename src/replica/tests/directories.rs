@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED, lost_in};
+use ottla_metadata::ids::{DIRECTORY_LOST, DIRECTORY_UNASSIGNED};
+use ottla_metadata::image::ReplicaDirectory;
 
 use super::*;
 use crate::request::Refusal;
@@ -65,7 +66,7 @@ impl TwoDiskBroker {
         &self,
         key: ReplicaKey,
         leader: BrokerId,
-        directory: DirectoryId,
+        directory: impl Into<ReplicaDirectory>,
     ) -> Arc<Replica> {
         self.apply_move(key, leader, directory, &[])
     }
@@ -74,12 +75,14 @@ impl TwoDiskBroker {
         &self,
         key: ReplicaKey,
         leader: BrokerId,
-        directory: DirectoryId,
+        directory: impl Into<ReplicaDirectory>,
         adding: &[BrokerId],
     ) -> Arc<Replica> {
+        let directory = directory.into();
         let image = PartitionImage {
             replicas: vec![LOCAL_BROKER, OTHER_BROKER],
-            directories: vec![directory, DIRECTORY_UNASSIGNED],
+            directories: vec![directory.reported, DIRECTORY_UNASSIGNED],
+            lost_in: Vec::from_iter(directory.lost_in.map(|home| (LOCAL_BROKER, home))),
             isr: vec![leader],
             elr: Vec::new(),
             last_known_elr: Vec::new(),
@@ -231,7 +234,11 @@ fn a_log_is_created_in_its_assigned_directory_without_a_report_to_the_controller
 #[test]
 fn a_lost_replica_that_was_never_written_to_returns_to_its_directory() {
     let pair = TwoDiskBroker::new();
-    pair.apply_metadata(partition_key(0), OTHER_BROKER, lost_in(pair.dir_id(1)));
+    pair.apply_metadata(
+        partition_key(0),
+        OTHER_BROKER,
+        ReplicaDirectory::lost(Some(pair.dir_id(1))),
+    );
     assert_eq!(
         pair.take_directory_reports(),
         [(partition_key(0), Some(pair.dir_id(1)))]

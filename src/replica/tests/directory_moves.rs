@@ -71,6 +71,7 @@ impl TwoDiskBroker {
         let partition = PartitionImage {
             replicas: vec![LOCAL_BROKER],
             directories: vec![directory],
+            lost_in: Vec::new(),
             isr: vec![LOCAL_BROKER],
             elr: Vec::new(),
             last_known_elr: Vec::new(),

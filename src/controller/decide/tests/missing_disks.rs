@@ -14,9 +14,12 @@ const AWAITED: Result<(), AssignReplicaError> = Err(AssignReplicaError::Director
 
 /// A broker's first or second disk. The partition is on the second.
 fn disk(id: u8, number: u8) -> DirectoryId {
+    // An imported directory keeps Kafka's id, which need not be a UUID of version 4.
     let mut bytes = [number; 16];
     bytes[0] = id;
-    DirectoryId::new(uuid::Builder::from_random_bytes(bytes).into_uuid())
+    bytes[6] = 0xf0;
+    bytes[8] = 0x80;
+    DirectoryId::new(Uuid::from_bytes(bytes))
 }
 
 impl TestCluster {
