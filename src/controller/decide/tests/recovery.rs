@@ -752,12 +752,12 @@ fn without_log_reports_only_an_operator_elects_an_unfinished_copy() {
     assert_eq!(leader(&world), Some(4));
 }
 
-/// Invariant R16. A replica leaves the last known ELR when it returns after a hang and a restart,
-/// although it probably has all records.
+/// Invariant R16. Below level 29, a replica leaves the last known ELR when it returns after a hang
+/// and a restart, although it probably has all records.
 #[test]
 fn an_unfinished_copy_also_waits_for_a_running_replica_that_is_no_longer_a_member() {
     let copy = (4, 0, 10, true);
-    let mut world = world_with_unfinished_copy(FEATURE_MAX);
+    let mut world = world_with_unfinished_copy(Feature::LostDirectories.level() - 1);
     world.report_directory(1, DIRECTORY_LOST, "t").unwrap();
     world.restart(1, true);
     let home = registration(1).directories[0];
@@ -785,6 +785,16 @@ fn an_unfinished_copy_also_waits_for_a_running_replica_that_is_no_longer_a_membe
         world.run(election.clone());
         assert_eq!(world.partition("t", 0).leader, expected);
     }
+}
+
+#[test]
+fn a_replica_that_returns_with_its_directory_after_a_hang_leads_again() {
+    let mut world = world_with_unfinished_copy(FEATURE_MAX);
+    world.report_directory(1, DIRECTORY_LOST, "t").unwrap();
+    world.restart(1, true);
+    let home = registration(1).directories[0];
+    world.report_directory(1, home, "t").unwrap();
+    assert_eq!(world.partition("t", 0).leader, Some(broker(1)));
 }
 
 /// Invariant R16. Regression: the move of a partition's only replica was completed with the little
