@@ -12,11 +12,17 @@ from lab.proof import check, left_out, run
 EXT4_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 
 
+def enter_own_mounts() -> None:
+    """Call this before any thread starts. Otherwise the namespace of another proof could keep a disk mounted, and its page cache alive."""
+    if os.geteuid() != 0:
+        left_out("only root may mount a file system")
+    os.unshare(os.CLONE_NEWNS)
+    run("mount", "--make-rprivate", "/")
+
+
 @contextmanager
 def mounted(path: Path, *source: object) -> Iterator[None]:
     """`source` is the other arguments of `mount`."""
-    if os.geteuid() != 0:
-        left_out("only root may mount a file system")
     path.mkdir(exist_ok=True)
     run("mount", *source, path)
     try:
