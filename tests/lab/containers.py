@@ -54,6 +54,8 @@ class World:
         self.work, self.containers, self.count = Path(work), [], 0
         run("mount", "-t", "tmpfs", "tmpfs", "/run")
         run("ip", "link", "set", "lo", "up")
+        # Examples publish ports such as 39094, which an outgoing connection must not take. This affects only the proof's own network.
+        Path("/proc/sys/net/ipv4/ip_local_port_range").write_text("50000 60999")
         # With an address of its own: else it takes one of its links', and another when that goes, which nobody is told.
         run("ip", "link", "add", "bridge", "address", "02:00:00:00:00:01", "type", "bridge")
         run("ip", "addr", "add", f"{NETWORK}.1/24", "dev", "bridge")
