@@ -13,7 +13,9 @@ EXT4_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 
 
 def enter_own_mounts() -> None:
-    """Call this before any thread starts. Otherwise the namespace of another proof could keep a disk mounted, and its page cache alive."""
+    """Hides this process's mounts from other proofs, whose namespaces would keep a disk mounted and its pages cached.
+
+    Call it before any thread starts."""
     if os.geteuid() != 0:
         left_out("only root may mount a file system")
     os.unshare(os.CLONE_NEWNS)
