@@ -156,6 +156,8 @@ struct JournalState {
     /// Buffers the records that are appended while the journal is being rewritten. The rewrite then
     /// adds them to the new file.
     records_during_rewrite: Option<Vec<u8>>,
+    /// Whether the last rewrite failed before its file replaced the journal.
+    has_rewrite_failed: bool,
     logs: BTreeMap<LogKey, LogState>,
     /// The approximate size that the journal would have after a rewrite, which keeps only one
     /// record per log.
@@ -323,6 +325,7 @@ impl Journal {
             len,
             successor: None,
             records_during_rewrite: None,
+            has_rewrite_failed: false,
             live_bytes: logs.values().map(format::estimate_record_size).sum(),
             logs,
             appended: inherited,
@@ -474,11 +477,12 @@ impl Journal {
     }
 
     /// Whether [`Journal::compact`] should run: either the journal is large and mostly obsolete, or
-    /// an earlier rewrite is unfinished.
+    /// an earlier rewrite has failed or is unfinished.
     pub(crate) fn is_compaction_due(&self) -> bool {
         let inner = self.lock();
         let live = inner.live_bytes;
-        inner.successor.is_some()
+        inner.has_rewrite_failed
+            || inner.successor.is_some()
             || inner.len > COMPACTION_THRESHOLD_BYTES.max(COMPACTION_THRESHOLD_RATIO * live)
     }
 
@@ -532,7 +536,10 @@ impl Journal {
                 let renamed = self.fs.rename(&aside, &path);
                 renamed.map_err(Fault::from_io_error)
             });
+            self.lock().has_rewrite_failed = written.is_err();
             if written.is_err() {
+                // A partial file would hold the last free space of a full disk.
+                let _ = self.fs.remove(&aside);
                 let mut inner = self.lock();
                 (inner.records_during_rewrite, inner.successor) = (None, None);
                 return written;

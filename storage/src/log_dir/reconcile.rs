@@ -82,7 +82,7 @@ pub(super) fn reconcile_journal(
         journal.compact().map_err(Fault::into_source)?;
     } else if !was_clean && journal.was_intact_at_start() {
         // After a failed sync, the last records may be only in the page cache, so a new file gets them
-        // (decision 0004). A full disk must not keep the node from starting.
+        // (decision 0004). On a full disk, the node still starts and tries again later.
         match journal.compact() {
             Ok(()) | Err(Fault::Full) => {}
             Err(fault) => return Err(fault.into_source()),

@@ -25,11 +25,6 @@ fn restart(disk: &SimDisk) -> (Bench, PartitionLog) {
     start_and_recover(Arc::new(disk.mount()), Path::new(DATA_DIR))
 }
 
-fn flush(bench: &Bench, log: &mut PartitionLog) {
-    log.request_flush();
-    bench.dir.run_pending();
-}
-
 /// Invariants S1 and S7. Regression: recovery only synced the segment, which stored nothing. The
 /// recovery point then rose above records that the next reboot lost.
 #[test]
@@ -39,11 +34,11 @@ fn records_whose_sync_failed_are_on_the_disk_after_recovery() {
         let disk = SimDisk::new();
         let (bench, mut log) = restart(&disk);
         append_many(&mut log, 5);
-        flush(&bench, &mut log);
+        bench.flush(&mut log);
         append_many(&mut log, unsynced);
         let expected = contents(&log);
         disk.fail_next_syncs(1);
-        flush(&bench, &mut log);
+        bench.flush(&mut log);
         assert!(bench.dir.failure().is_some());
         disk.kill();
 
@@ -101,13 +96,36 @@ fn a_journal_whose_sync_failed_is_on_the_disk_after_a_restart() {
     assert_eq!(disk.read(&path), cached);
 }
 
+/// Regression: the start skipped the new journal for lack of space, and nothing tried it again.
+#[test]
+fn a_journal_whose_sync_failed_is_stored_once_a_full_disk_has_space() {
+    let disk = SimDisk::new();
+    let (_bench, mut log) = restart(&disk);
+    append_many(&mut log, 5);
+    let path = Path::new(DATA_DIR).join(journal::FILE_NAME);
+    let file = Fs::open(&disk.mount(), &path, OpenMode::Existing).unwrap();
+    disk.fail_next_syncs(1);
+    assert!(file.sync().is_err());
+    disk.kill();
+
+    disk.limit_space(Some(0));
+    let bench = start(Arc::new(disk.mount()), Path::new(DATA_DIR)).unwrap();
+    let leftover = disk.read(&path.with_added_extension("tmp"));
+    disk.limit_space(None);
+    bench.settle();
+    let cached = disk.read(&path);
+    disk.crash(1);
+    assert_eq!(disk.read(&path), cached);
+    assert_eq!(leftover, None);
+}
+
 /// A full copy-on-write file system refuses even a write to existing bytes.
 #[test]
 fn a_disk_that_refuses_writes_still_starts_after_a_kill() {
     let disk = SimDisk::new();
     let (bench, mut log) = restart(&disk);
     append_many(&mut log, 5);
-    flush(&bench, &mut log);
+    bench.flush(&mut log);
     disk.kill();
     disk.refuse_writes(true);
     let bench = start(Arc::new(disk.mount()), Path::new(DATA_DIR)).unwrap();

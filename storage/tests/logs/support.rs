@@ -155,6 +155,11 @@ impl Bench {
             .collect()
     }
 
+    pub fn flush(&self, log: &mut PartitionLog) {
+        log.request_flush();
+        self.dir.run_pending();
+    }
+
     pub fn close(&self, log: PartitionLog) {
         self.dir.close(log, Box::new(|result| result.unwrap()));
         self.dir.run_pending();
