@@ -120,12 +120,7 @@ pub(super) fn store_if_only_cached(
     if links == HardLinkStatus::Own {
         let mut rewriter = Rewriter::new(home, base, Arc::clone(&file), bytes.start)?;
         rewriter.has_skipped = false;
-        let mut reader = BatchReader::new(&*file, bytes.end, CHUNK_BYTES);
-        reader.seek(bytes.start);
-        let unreadable = |source| ReadError::Segment { base, source };
-        while let Some(batch) = reader.next().map_err(unreadable)? {
-            rewriter.add(batch.bytes())?;
-        }
+        verify_batches(&*file, base, bytes.clone(), |batch| rewriter.add(batch))?;
         if !rewriter.finish()? {
             return Err(Fault::Full.into());
         }
@@ -138,7 +133,26 @@ pub(super) fn store_if_only_cached(
     home.fs
         .sync_dir(&home.dir)
         .map_err(Fault::from_sync_dir_error)?;
+    // The copy has zeros wherever the kernel has dropped a page that the disk lacks. The error
+    // makes recovery salvage the log.
+    verify_batches(&*copy, base, bytes, |_| Ok(()))?;
     Ok(copy)
+}
+
+/// Checks each batch in `bytes`, and passes it to `each`.
+fn verify_batches(
+    file: &dyn File,
+    base: Offset,
+    bytes: Range<u64>,
+    mut each: impl FnMut(&[u8]) -> Result<(), Fault>,
+) -> Result<(), OpenError> {
+    let mut reader = BatchReader::new(file, bytes.end, CHUNK_BYTES);
+    reader.seek(bytes.start);
+    let unreadable = |source| ReadError::Segment { base, source };
+    while let Some(batch) = reader.next().map_err(unreadable)? {
+        each(batch.bytes())?;
+    }
+    Ok(())
 }
 
 /// Opens a segment for reads that bypass the page cache, if the file system allows that.

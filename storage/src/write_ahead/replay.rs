@@ -281,18 +281,24 @@ impl SegmentEntries<'_> {
             }
             None => return Ok(()),
         };
-        for entry in self.entries {
-            write_all_at(&*file, entry.batches, entry.position.into())
-                .map_err(Fault::from_io_error)?;
-        }
-        file.sync().map_err(Fault::Sync)?;
+        self.write_and_sync(&*file)?;
         if !self.is_on_disk(fs)? {
             let size = file.stat().map_err(Fault::from_io_error)?.len;
-            replace_with_copy(fs, &self.segment, &*file, size)?;
+            let copy = replace_with_copy(fs, &self.segment, &*file, size)?;
+            // The copy has zeros wherever the kernel has dropped a page that the disk lacks.
+            self.write_and_sync(&*copy)?;
             fs.sync_dir(&self.log_dir)
                 .map_err(Fault::from_sync_dir_error)?;
         }
         Ok(())
+    }
+
+    fn write_and_sync(&self, file: &dyn File) -> Result<(), Fault> {
+        for entry in self.entries {
+            write_all_at(file, entry.batches, entry.position.into())
+                .map_err(Fault::from_io_error)?;
+        }
+        file.sync().map_err(Fault::Sync)
     }
 
     /// After a failed sync, ext4 may sync the same bytes again without storing them (decision 0004).

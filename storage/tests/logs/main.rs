@@ -37,4 +37,5 @@ mod retention;
 mod retries;
 mod support;
 mod transactions;
+mod unwritten_blocks;
 mod write_ahead;
