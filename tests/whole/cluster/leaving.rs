@@ -91,8 +91,9 @@ fn a_restarted_node_catches_up_during_a_throttled_decommission() {
     until("both partitions of node 3 move", || moves(&lab) == 2);
 
     lab.stop(2);
-    fill(&lab);
+    // Node 2 is one of the two remaining voters, so the status is known only for a few more seconds.
     until("both replicas of node 2 lag", || lagging(&lab) == 2);
+    fill(&lab);
     lab.start_all();
     until("node 2 has caught up", || lagging(&lab) == 0);
     assert_eq!(moves(&lab), 2, "the new replicas are still throttled");
