@@ -91,7 +91,7 @@ fn a_restarted_node_catches_up_during_a_throttled_decommission() {
     until("both partitions of node 3 move", || moves(&lab) == 2);
 
     lab.stop(2);
-    // Node 2 is one of the two remaining voters, so the status is known only for a few more seconds.
+    // Check this first: the quorum needs node 2, and the count rises to 3 once it has no leader.
     until("both replicas of node 2 lag", || lagging(&lab) == 2);
     fill(&lab);
     lab.start_all();
