@@ -1,4 +1,8 @@
-"""The toolchain with which the proofs compile for other systems: Rust from conda-forge, and Zig as the C compiler and linker."""
+"""The toolchain with which the proofs compile for other systems: Rust from conda-forge, and Zig as the C compiler and linker.
+
+It needs no access to rustup's servers. Its compiler is older than the one that ottla requires, so these proofs check the code for other
+systems, and not the compiler of a release. When the code starts to use a newer feature, add that to `older-rustc`.
+"""
 
 import os
 
@@ -18,6 +22,6 @@ def toolchain() -> dict[str, str]:
     return environment() | {
         "PATH": f"{zig}:{WORK}/cross-rust/bin:{os.environ['PATH']}",
         "CARGO_TARGET_DIR": str(BUILDS),
-        # The build for ARM needs this to compile the standard library. If only that build had it, the macros would be compiled again.
         "RUSTC_BOOTSTRAP": "1",
+        "RUSTC_WORKSPACE_WRAPPER": str(ROOT / "tests/lab/older-rustc"),
     } | ({} if IS_FULL else {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "0", "CARGO_PROFILE_DIST_LTO": "off", "CFLAGS": "-O0 -g0"})
