@@ -43,7 +43,7 @@ simulate area="replication" seeds="1000":
 loom:
     tests/loom/run
 
-# Fuzz one decoder for SECS seconds (needs a nightly toolchain and cargo-fuzz).
+# Fuzz one decoder for SECS seconds (installs cargo-fuzz).
 fuzz target secs="60":
     fuzz/run {{target}} {{secs}}
 
