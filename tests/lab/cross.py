@@ -1,7 +1,7 @@
 """The toolchain with which the proofs compile for other systems: Rust from conda-forge, and Zig as the C compiler and linker.
 
 It needs no access to rustup's servers. Its compiler is older than the one that ottla requires, so these proofs check the code for other
-systems, and not the compiler of a release. When the code starts to use a newer feature, add that to `older-rustc`.
+systems, and not the compiler of a release.
 """
 
 import os
@@ -22,6 +22,7 @@ def toolchain() -> dict[str, str]:
     return environment() | {
         "PATH": f"{zig}:{WORK}/cross-rust/bin:{os.environ['PATH']}",
         "CARGO_TARGET_DIR": str(BUILDS),
+        # older-rustc needs this, and so does the build of the standard library for ARM.
         "RUSTC_BOOTSTRAP": "1",
         "RUSTC_WORKSPACE_WRAPPER": str(ROOT / "tests/lab/older-rustc"),
     } | ({} if IS_FULL else {"CARGO_PROFILE_RELEASE_OPT_LEVEL": "0", "CARGO_PROFILE_DIST_LTO": "off", "CFLAGS": "-O0 -g0"})
