@@ -83,8 +83,10 @@ class Item:
             return 300
         if is_full or self.area == "benches":
             return math.inf
+        if self.compiles:
+            return 7200
         may_build_this_release = "OTTLA_BIN" not in os.environ
-        return 3600 if self.compiles or may_build_this_release or self.runs_earlier_release else 900
+        return 3600 if may_build_this_release or self.runs_earlier_release else 900
 
 
 @dataclass
