@@ -43,7 +43,7 @@ use crate::{Command, Sessions};
 pub use quorum::{Leader, Quorum, QuorumError, QuorumView, RaftQuorum};
 
 use group::{DecidedGroup, Group};
-use large::{may_involve_many_partitions, run_blocking};
+use large::{may_be_large, run_blocking};
 use watch::FailureDetector;
 
 /// The controller commits the records of several commands together, up to this estimated size in
@@ -285,7 +285,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         let sessions = &self.failure_detector.sessions;
         if !requests
             .iter()
-            .any(|it| may_involve_many_partitions(settings, image, &it.command))
+            .any(|it| may_be_large(settings, image, &it.command))
         {
             return (fill_group(settings, image, sessions, &requests), requests);
         }
