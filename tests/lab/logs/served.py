@@ -1,6 +1,7 @@
 """Ordinary logs in the states that a partition passes through on its brokers."""
 
 import json
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -11,6 +12,9 @@ from lab.logs.stage import Stage
 from lab.logs.topic import TENTH, Topic, pairs
 from lab.proof import check, wait_for
 from lab.server import Server
+
+#: A broker samples its history whenever the clock reaches a multiple of this.
+SAMPLE_SECONDS = 15
 
 
 def never_written(stage: Stage) -> None:
@@ -44,6 +48,8 @@ def closed(stage: Stage) -> None:
             topic.forget([0], partition)
         brokers.at_coordinator(group, calls.commit(group, topic.name, topic.partitions))
     brokers.stop()
+    # A sample opens the logs in which a group is behind, so the node starts just after one was due.
+    time.sleep(SAMPLE_SECONDS - time.time() % SAMPLE_SECONDS)
     # `Brokers.start` would describe the topics, which opens their logs.
     brokers.lab.cluster.start()
     for topic in topics.values():
