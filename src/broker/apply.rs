@@ -140,8 +140,6 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
         broker
             .leader_throttle
             .forget_ended_copies(&image, broker.id);
-        apply(broker.here(), &delta, &image);
-        periodic_work::watch_handovers(broker, &delta);
         if changes_broker_config(broker.id, &delta) {
             let live = LiveConfig::resolve(&broker.config_layers(&image, None));
             match live.check() {
@@ -171,6 +169,9 @@ async fn apply_published_changes(broker: &Broker, mut changes: Subscription) {
                 }
             }
         }
+        // Followers start to fetch during this call, so the throttles must be set before it.
+        apply(broker.here(), &delta, &image);
+        periodic_work::watch_handovers(broker, &delta);
         broker.client_metrics.metadata_changed(&delta, &image);
         if was_first {
             broker.replicas.resume_directory_moves();

@@ -278,6 +278,8 @@ impl Partitions {
             _watching: watching,
         };
         self.all.insert(key, followed);
+        // The throttle may cover this partition, so the set must be rebuilt before the next fetch.
+        self.throttled_by = None;
         self.examine(now, key);
     }
 
