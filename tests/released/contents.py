@@ -18,12 +18,13 @@ from lab.proof import PATIENCE, check, wait_for
 from lab.released_data import AFTER_KILL, EVERY_NODE, NOT_IN_BACKUP, WITH_LOGIN, Step
 
 #: The highest feature levels of the releases that added users and transactions, the object store and queues, schemas, the
-#: write-ahead log, and groups in ACLs.
+#: write-ahead log, groups in ACLs, and schedules.
 SECURITY = 6
 STORE = 12
 SCHEMAS = 18
 WRITE_AHEAD = 24
 GROUPS = 28
+SCHEDULES = 29
 
 HOUR = 3_600_000
 CENTURY = 100 * 365 * 24 * HOUR
@@ -269,6 +270,20 @@ def schemas(node: Node) -> list[Question]:
             ask("schema config avro --json")]
 
 
+def schedule(node: Node) -> list[Question]:
+    """One record is delivered, one waits for decades, and one is cancelled."""
+    create(node, "reminders")
+    ottla(node, f"topic create reminders.later -p 1 --deliver-to reminders -c schedule.replace=true -c schedule.delay.max.ms={CENTURY}")
+    ottla(node, "produce reminders.later --key-separator : --at 2099-01-01T00:00:00Z", "waiting:in decades", "cancelled:never")
+    ottla(node, "schedule cancel reminders.later --key cancelled --yes")
+    ottla(node, "produce reminders.later --key-separator :", "delivered:at once")
+    delivered = ask(f"consume reminders --from-beginning {SHORT}")
+    wait_for("the delivery", lambda: delivered.step.run(node), pause=0.5)
+    # A backup may hold an earlier progress, so a restored schedule may list the delivered record too.
+    return [delivered, ask("consume reminders.later --from-beginning --exit --format %o|%k|%V:%v|%h%n"),
+            ask("schedule records reminders.later --json", "records key offset due_ms", NOT_IN_BACKUP)]
+
+
 def backup(node: Node) -> list[Question]:
     """The questions for every node are also put to a node that is restored from this backup."""
     ottla(node, "backup now")
@@ -297,7 +312,7 @@ BEFORE_THE_STOP: list[tuple[int, Callable[[Node], list[Question]]]] = [
     (1, identity), (1, codecs), (1, segments), (1, compaction), (1, topics), (1, committed_offsets), (1, topics_for_the_kill),
     (SECURITY, access), (SECURITY, transactions), (STORE, broker_setting), (STORE, queue), (STORE, tiered_topic),
     (WRITE_AHEAD, http_setting), (WRITE_AHEAD, topics_for_the_power_failure), (GROUPS, group_access),
-    (SCHEMAS, dead_letters), (SCHEMAS, schemas), (STORE, kept_topic), (STORE, backup), (SCHEMAS, pin),
+    (SCHEMAS, dead_letters), (SCHEMAS, schemas), (SCHEDULES, schedule), (STORE, kept_topic), (STORE, backup), (SCHEMAS, pin),
 ]
 
 
