@@ -22,14 +22,12 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
-use ottla_platform::file::set_direct;
-
 use crate::time::WallMillis;
 
 mod std_fs;
 
-pub use std_fs::StdFs;
 pub(crate) use std_fs::set_modified_if_allowed;
+pub use std_fs::{StdFs, read_with_direct_io};
 
 /// How [`Fs::open`] opens a file. Every mode but `Read` allows reads and writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +60,8 @@ pub struct FileStat {
     pub len: u64,
     /// The file's modification time.
     pub modified: WallMillis,
+    /// Distinguishes the file from the other files of its volume.
+    pub inode: u64,
 }
 
 /// The capacity and free space of a volume, in bytes.
@@ -79,6 +79,12 @@ pub trait File: Debug + Send + Sync {
     /// Reads from `position` until `buf` is full or the file ends. Returns the number of bytes
     /// read.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
+
+    /// Like [`File::read_at`], but bypasses the page cache. It returns what the disk has after the
+    /// pending writes have reached it, which differs from the cache after a failed sync.
+    ///
+    /// Fails if the system cannot bypass its cache. No other thread may use the handle meanwhile.
+    fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
 
     /// Writes `bufs` consecutively at `position` with one system call. Returns the number of bytes
     /// written, which may be less than asked.
@@ -112,8 +118,11 @@ pub trait File: Debug + Send + Sync {
     /// file is also extended to `len` bytes.
     fn allocate(&self, len: u64) -> io::Result<()>;
 
-    /// Returns the file's length and modification time.
+    /// Returns the file's length, modification time and inode.
     fn stat(&self) -> io::Result<FileStat>;
+
+    /// The number of hard links to the file, which is zero once all its names are removed.
+    fn link_count(&self) -> io::Result<u64>;
 
     /// Sets the file's modification time. Does nothing on a file system that does not allow it.
     fn set_modified(&self, modified: WallMillis) -> io::Result<()>;
@@ -127,6 +136,9 @@ pub trait File: Debug + Send + Sync {
 pub trait Fs: Debug + Send + Sync {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
+
+    /// The [inode](FileStat::inode) of the file at `path`. This call needs no file descriptor.
+    fn inode(&self, path: &Path) -> io::Result<u64>;
 
     /// Returns the entries of `dir`, sorted by name. Names that are not UTF-8 are skipped.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
@@ -200,37 +212,10 @@ pub(crate) fn bytes_beyond_end(file: &dyn File) -> Option<u64> {
     Some(allocated.saturating_sub(needed))
 }
 
-/// Enables `O_DIRECT` on `file`, so that reads bypass the page cache. Returns false if `O_DIRECT`
-/// does not work for this file. If the result is true, the file must be read with
-/// [`read_direct_at`].
-pub(crate) fn try_enable_direct_io(file: &dyn File) -> bool {
-    if let Some(fd) = file.fd()
-        && set_direct(fd, true).is_ok()
-    {
-        // Try one read, because some file systems accept `O_DIRECT` and then refuse the reads.
-        if read_direct_at(file, &mut [0], 0).is_ok() {
-            return true;
-        }
-        let _ = set_direct(fd, false);
-    }
-    false
-}
-
-/// Like [`File::read_at`], for a file with `O_DIRECT` enabled. Reads through an aligned buffer, so
-/// `buf` and `position` may be unaligned.
-pub(crate) fn read_direct_at(file: &dyn File, buf: &mut [u8], position: u64) -> io::Result<usize> {
-    const ALIGNMENT: usize = 4096;
-    let fd = file.fd().ok_or(io::ErrorKind::Unsupported)?;
-    let skip = usize::try_from(position % ALIGNMENT as u64).unwrap_or_default();
-    let len = (skip + buf.len()).next_multiple_of(ALIGNMENT);
-    let mut room = vec![0; len + ALIGNMENT];
-    let padding = room.as_ptr().addr().wrapping_neg() % ALIGNMENT;
-    let blocks = &mut room[padding..padding + len];
-    let read =
-        rustix::io::retry_on_intr(|| rustix::io::pread(fd, &mut *blocks, position - skip as u64))?;
-    let count = read.saturating_sub(skip).min(buf.len());
-    buf[..count].copy_from_slice(&blocks[skip..skip + count]);
-    Ok(count)
+/// Whether [`File::read_uncached_at`] works for `file`. This tries one read, because some file
+/// systems accept `O_DIRECT` and then refuse the reads.
+pub(crate) fn can_bypass_cache(file: &dyn File) -> bool {
+    file.read_uncached_at(&mut [0], 0).is_ok()
 }
 
 /// Reads a file sequentially from its start.

@@ -3,6 +3,7 @@
 //! Inodes and names are lost independently. A synced file without a durable name is gone after a
 //! power cut, and a durable name can lead to a file whose bytes never reached the disk.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::names::Names;
@@ -41,6 +42,16 @@ impl Inode {
         for op in self.pending.drain(..) {
             apply_write(&mut self.durable, &op);
         }
+    }
+
+    /// What the disk has once the pending writes have reached it. This differs from the live
+    /// content only after a failed write-back.
+    pub(super) fn on_disk(&self) -> Cow<'_, [u8]> {
+        let mut content = Cow::from(self.durable.as_slice());
+        for op in &self.pending {
+            apply_write(content.to_mut(), op);
+        }
+        content
     }
 
     /// Forgets the pending writes, as Linux does after a failed write-back. Readers still see their

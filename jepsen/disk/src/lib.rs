@@ -241,6 +241,14 @@ impl SimDisk {
         state.image.names.plant(path, id);
     }
 
+    /// Gives an existing file the further name `link`, which is durable at once.
+    pub fn hard_link(&self, path: &Path, link: &Path) {
+        let names = &mut self.lock().image.names;
+        if let Some(inode) = names.find(path) {
+            names.plant(link, inode);
+        }
+    }
+
     /// Changes a file's bytes, even while the file is open. The file is durable afterwards.
     pub fn corrupt(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
         let image = &mut self.lock().image;
@@ -473,34 +481,40 @@ impl SimFile {
         self.read_with(|live| u64::try_from(live.len()).unwrap_or(u64::MAX))
     }
 
+    /// The number of its hard links.
+    pub(crate) fn count_names(&self) -> io::Result<u64> {
+        Ok(self.fs.state()?.image.names.count(self.inode))
+    }
+
     /// Calls `read` with the live content.
     pub(crate) fn read_with<R>(&self, read: impl FnOnce(&[u8]) -> R) -> io::Result<R> {
+        self.with_inode(|inode| read(&inode.live))
+    }
+
+    fn with_inode<R>(&self, read: impl FnOnce(&Inode) -> R) -> io::Result<R> {
         let state = self.fs.state()?;
-        let inode = state
-            .image
-            .inodes
-            .get(&self.inode)
-            .ok_or(io::ErrorKind::NotFound)?;
-        Ok(read(&inode.live))
+        let inode = state.image.inodes.get(&self.inode);
+        Ok(read(inode.ok_or(io::ErrorKind::NotFound)?))
     }
 
     /// Reads up to `buf.len()` bytes and says how many there were.
     pub(crate) fn read_some_at(&self, position: u64, buf: &mut [u8]) -> io::Result<usize> {
+        self.apply_faults_of_read()?;
+        self.read_with(|live| copy_from(live, position, buf))
+    }
+
+    /// Like [`SimFile::read_some_at`], but bypasses the page cache. This makes nothing durable.
+    pub(crate) fn read_from_disk_at(&self, position: u64, buf: &mut [u8]) -> io::Result<usize> {
+        self.apply_faults_of_read()?;
+        self.with_inode(|inode| copy_from(&inode.on_disk(), position, buf))
+    }
+
+    fn apply_faults_of_read(&self) -> io::Result<()> {
         self.run_hook(|faults| faults.before_read.take())?;
         if self.fs.state()?.faults.are_reads_failing {
             return Err(Errno::IO.into());
         }
-        self.read_with(|live| {
-            let start = usize::try_from(position)
-                .unwrap_or(usize::MAX)
-                .min(live.len());
-            let rest = live.get(start..).unwrap_or_default();
-            let count = rest.len().min(buf.len());
-            if let (Some(to), Some(from)) = (buf.get_mut(..count), rest.get(..count)) {
-                to.copy_from_slice(from);
-            }
-            count
-        })
+        Ok(())
     }
 
     /// Writes `bytes`, or as many as fit. Returns the number written, like a short write.
@@ -586,6 +600,15 @@ impl SimFile {
         inode.sync();
         Ok(())
     }
+}
+
+/// Fills `buf` with the bytes of `content` from `position` on, and returns their number.
+fn copy_from(content: &[u8], position: u64, buf: &mut [u8]) -> usize {
+    let start = usize::try_from(position).unwrap_or(usize::MAX);
+    let rest = content.get(start..).unwrap_or_default();
+    let count = rest.len().min(buf.len());
+    buf[..count].copy_from_slice(&rest[..count]);
+    count
 }
 
 fn find(state: &State, path: &Path) -> io::Result<u64> {

@@ -108,6 +108,11 @@ impl Names {
         self.live.files.get(&self.live.place(path)?).copied()
     }
 
+    /// The number of names that lead to a file.
+    pub(super) fn count(&self, inode: u64) -> u64 {
+        self.live.files.values().filter(|it| **it == inode).count() as u64
+    }
+
     pub(super) fn is_dir(&self, path: &Path) -> bool {
         self.live.dirs.contains_key(path)
     }

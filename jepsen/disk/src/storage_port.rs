@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ottla_storage::fs::{DirEntry, File, FileStat, Fs, OpenMode, Space};
 use ottla_storage::time::WallMillis;
 
-use super::{SimFile, SimFs};
+use super::{SimFile, SimFs, find};
 
 impl Fs for SimFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
@@ -21,6 +21,10 @@ impl Fs for SimFs {
             },
         };
         Ok(Arc::new(file))
+    }
+
+    fn inode(&self, path: &Path) -> io::Result<u64> {
+        find(&*self.state()?, path)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -77,6 +81,10 @@ impl File for SimFile {
         self.read_some_at(position, buf)
     }
 
+    fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.read_from_disk_at(position, buf)
+    }
+
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let mut written = 0;
         for buf in bufs {
@@ -119,7 +127,12 @@ impl File for SimFile {
         Ok(FileStat {
             len: self.size()?,
             modified: WallMillis::ZERO,
+            inode: self.inode,
         })
+    }
+
+    fn link_count(&self) -> io::Result<u64> {
+        self.count_names()
     }
 
     fn set_modified(&self, _modified: WallMillis) -> io::Result<()> {

@@ -117,6 +117,32 @@ fn bytes_whose_sync_failed_stay_readable_but_are_stored_only_if_written_again() 
     }
 }
 
+fn bytes_on_disk(file: &SimFile) -> Vec<u8> {
+    let mut bytes = vec![0; 4096];
+    let count = file.read_from_disk_at(0, &mut bytes).unwrap();
+    bytes.truncate(count);
+    bytes
+}
+
+#[test]
+fn an_uncached_read_sees_pending_writes_but_not_failed_ones() {
+    let (disk, file) = disk_with(b"a");
+    file.write_some_at(1, b"b").unwrap();
+    assert_eq!(bytes_on_disk(&file), b"ab");
+    disk.fail_next_syncs(1);
+    assert!(file.sync().is_err());
+    assert_eq!(bytes_on_disk(&file), b"a\0");
+}
+
+#[test]
+fn a_file_counts_its_hard_links() {
+    let (disk, file) = disk_with(b"a");
+    disk.hard_link(Path::new("/d/f"), Path::new("/e/g"));
+    assert_eq!(file.count_names().unwrap(), 2);
+    disk.lose(Path::new("/d/f"));
+    assert_eq!(file.count_names().unwrap(), 1);
+}
+
 #[test]
 fn held_syncs_wait_for_their_release() {
     let (disk, file) = disk_with(b"a");

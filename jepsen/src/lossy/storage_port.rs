@@ -2,12 +2,15 @@
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use ottla_platform::sync::Mutex;
-use ottla_storage::fs::{DirEntry, File, FileStat, Fs, OpenMode, Space, StdFs};
+use ottla_storage::fs::{
+    DirEntry, File, FileStat, Fs, OpenMode, Space, StdFs, read_with_direct_io,
+};
 use ottla_storage::time::WallMillis;
 
 use super::{LossyDisk, LossyFile, Mode, Ranges};
@@ -26,6 +29,10 @@ impl From<OpenMode> for Mode {
 impl File for LossyFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         Self::read_at(self, buf, position)
+    }
+
+    fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        read_with_direct_io(Self::fd(self), buf, position)
     }
 
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
@@ -53,7 +60,12 @@ impl File for LossyFile {
         Ok(FileStat {
             len: metadata.len(),
             modified: WallMillis::ZERO.saturating_add(modified),
+            inode: metadata.ino(),
         })
+    }
+
+    fn link_count(&self) -> io::Result<u64> {
+        Ok(self.live.metadata()?.nlink())
     }
 
     fn set_modified(&self, modified: WallMillis) -> io::Result<()> {
@@ -70,6 +82,10 @@ impl File for LossyFile {
 impl Fs for LossyDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         Ok(Arc::new(self.open_file(path, mode.into())?))
+    }
+
+    fn inode(&self, path: &Path) -> io::Result<u64> {
+        StdFs.inode(path)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {

@@ -126,6 +126,11 @@ impl File for WatchedFile {
             .go_offline_on_disk_error(self.inner.read_at(buf, position))
     }
 
+    /// An error leaves the directory online, because the caller may fall back to the page cache.
+    fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.inner.read_uncached_at(buf, position)
+    }
+
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let written = self
             .detector
@@ -168,6 +173,11 @@ impl File for WatchedFile {
         self.detector.go_offline_on_disk_error(self.inner.stat())
     }
 
+    fn link_count(&self) -> io::Result<u64> {
+        self.detector
+            .go_offline_on_disk_error(self.inner.link_count())
+    }
+
     fn set_modified(&self, modified: WallMillis) -> io::Result<()> {
         self.inner.set_modified(modified)
     }
@@ -183,6 +193,11 @@ impl Fs for WatchedFs {
             self.detector
                 .run_with_hang_detection(|| self.inner.open(path, mode))?,
         ))
+    }
+
+    fn inode(&self, path: &Path) -> io::Result<u64> {
+        self.detector
+            .run_with_hang_detection(|| self.inner.inode(path))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {

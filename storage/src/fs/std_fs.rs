@@ -5,11 +5,12 @@ use std::fs;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::{Arc, Once};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use ottla_platform::file::set_direct;
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
 
@@ -39,6 +40,10 @@ impl File for StdFile {
             }
         }
         Ok(filled)
+    }
+
+    fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        read_with_direct_io(self.0.as_fd(), buf, position)
     }
 
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
@@ -79,7 +84,12 @@ impl File for StdFile {
         Ok(FileStat {
             len: metadata.len(),
             modified: WallMillis::ZERO.saturating_add(modified),
+            inode: metadata.ino(),
         })
+    }
+
+    fn link_count(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.nlink())
     }
 
     fn set_modified(&self, modified: WallMillis) -> io::Result<()> {
@@ -106,6 +116,10 @@ impl Fs for StdFs {
             }
         }
         Ok(Arc::new(StdFile(options.open(path)?)))
+    }
+
+    fn inode(&self, path: &Path) -> io::Result<u64> {
+        Ok(fs::metadata(path)?.ino())
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -178,6 +192,24 @@ impl Fs for StdFs {
         let blocks = volume.f_bfree.saturating_sub(volume.f_bavail);
         Ok(blocks.saturating_mul(volume.f_frsize))
     }
+}
+
+/// Implements [`File::read_uncached_at`] for a real file. `O_DIRECT` is set only during the call,
+/// and the read goes through an aligned buffer, so `buf` and `position` may be unaligned.
+pub fn read_with_direct_io(fd: BorrowedFd<'_>, buf: &mut [u8], position: u64) -> io::Result<usize> {
+    const ALIGNMENT: usize = 4096;
+    let skip = usize::try_from(position % ALIGNMENT as u64).unwrap_or_default();
+    let len = (skip + buf.len()).next_multiple_of(ALIGNMENT);
+    let mut room = vec![0; len + ALIGNMENT];
+    let padding = room.as_ptr().addr().wrapping_neg() % ALIGNMENT;
+    let blocks = &mut room[padding..padding + len];
+    set_direct(fd, true)?;
+    let read =
+        rustix::io::retry_on_intr(|| rustix::io::pread(fd, &mut *blocks, position - skip as u64));
+    set_direct(fd, false)?;
+    let count = read?.saturating_sub(skip).min(buf.len());
+    buf[..count].copy_from_slice(&blocks[skip..skip + count]);
+    Ok(count)
 }
 
 /// Sets a file's modification time, unless the file system refuses. Only a file's owner may set it,

@@ -508,8 +508,7 @@ fn truncate_and_sync(
     let path = context.home.path(base, FileKind::Log);
     let is_longer = size < file.stat().map_err(Fault::from_io_error)?.len;
     if (is_longer || is_active)
-        && linked::classify_hard_links(&*file, &path).map_err(Fault::from_io_error)?
-            != HardLinkStatus::Own
+        && linked::classify_hard_links(&*context.home.fs, &path, &*file)? != HardLinkStatus::Own
     {
         return linked::replace_with_copy(&*context.home.fs, &path, &*file, size);
     }

@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::{Fault, FileKind, Offset, OpenError, ReadError, SegmentDir};
-use crate::fs::{File, Fs, OpenMode, open_if_exists, try_enable_direct_io, write_all_at};
+use crate::fs::{File, Fs, OpenMode, can_bypass_cache, open_if_exists, write_all_at};
 use crate::segment::linked::{self, HardLinkStatus};
 use crate::segment::reader::BatchReader;
 use crate::time::WallMillis;
@@ -48,7 +48,7 @@ impl Rewriter {
     ) -> Result<Self, Fault> {
         let stat = file.stat().map_err(Fault::from_io_error)?;
         let path = home.path(base, FileKind::Log);
-        let links = linked::classify_hard_links(&*file, &path).map_err(Fault::from_io_error)?;
+        let links = linked::classify_hard_links(&*home.fs, &path, &*file)?;
         let needed = stat.len.saturating_sub(position) + FREE_BYTES_MIN;
         let space = home.fs.space(&home.dir);
         let is_short_of_space = space.is_ok_and(|space| space.available < needed);
@@ -116,7 +116,7 @@ pub(super) fn store_if_only_cached(
     if is_intact_on_disk(&*home.fs, &path, bytes.clone())? {
         return Ok(file);
     }
-    let links = linked::classify_hard_links(&*file, &path).map_err(Fault::from_io_error)?;
+    let links = linked::classify_hard_links(&*home.fs, &path, &*file)?;
     if links == HardLinkStatus::Own {
         let mut rewriter = Rewriter::new(home, base, Arc::clone(&file), bytes.start)?;
         rewriter.has_skipped = false;
@@ -158,7 +158,7 @@ fn verify_batches(
 /// Opens a segment for reads that bypass the page cache, if the file system allows that.
 fn open_uncached(fs: &dyn Fs, path: &Path) -> Result<Option<Arc<dyn File>>, Fault> {
     let found = open_if_exists(fs, path, OpenMode::Read).map_err(Fault::from_io_error)?;
-    Ok(found.filter(|file| try_enable_direct_io(&**file)))
+    Ok(found.filter(|file| can_bypass_cache(&**file)))
 }
 
 /// Whether `bytes` of a segment are the same batches on the disk as in the page cache. Returns true
@@ -177,7 +177,7 @@ pub(crate) fn is_intact_on_disk(
     };
     let mut cached = BatchReader::new(&*cached, bytes.end, CHUNK_BYTES);
     let mut stored = BatchReader::new(&*stored, bytes.end, CHUNK_BYTES);
-    stored.enable_direct_io();
+    stored.bypass_cache();
     cached.seek(bytes.start);
     stored.seek(bytes.start);
     loop {

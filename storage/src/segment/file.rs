@@ -73,20 +73,13 @@ pub(crate) enum PathState {
 /// Distinguishes a file from another file that has replaced it at the same path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileIdentity {
-    /// `None` for an in-memory file.
-    inode: Option<u64>,
+    inode: u64,
     len: u64,
 }
 
 impl FileIdentity {
     fn of(file: &dyn File) -> io::Result<Self> {
-        let (inode, len) = match file.fd() {
-            Some(fd) => {
-                let stat = rustix::fs::fstat(fd)?;
-                (Some(stat.st_ino), stat.st_size.cast_unsigned())
-            }
-            None => (None, file.stat()?.len),
-        };
+        let FileStat { inode, len, .. } = file.stat()?;
         Ok(Self { inode, len })
     }
 }
@@ -326,7 +319,7 @@ impl SegmentFile {
         let file = self.get_or_open().map_err(Fault::from_io_error)?;
         let fs = &*self.home.fs;
         let path = self.home.path(self.base, FileKind::Log);
-        match linked::classify_hard_links(&*file, &path).map_err(Fault::from_io_error)? {
+        match linked::classify_hard_links(fs, &path, &*file)? {
             HardLinkStatus::Own => self.set_len(size).map_err(Fault::from_io_error),
             HardLinkStatus::Others => Ok(()),
             HardLinkStatus::Shared => {
@@ -352,6 +345,11 @@ impl SegmentFile {
 impl File for SegmentFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         self.get_or_open()?.read_at(buf, position)
+    }
+
+    /// Always fails, because other threads share the descriptor.
+    fn read_uncached_at(&self, _buf: &mut [u8], _position: u64) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     fn write_at(&self, bufs: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
@@ -394,6 +392,10 @@ impl File for SegmentFile {
 
     fn stat(&self) -> io::Result<FileStat> {
         self.get_or_open()?.stat()
+    }
+
+    fn link_count(&self) -> io::Result<u64> {
+        self.get_or_open()?.link_count()
     }
 
     fn set_modified(&self, modified: WallMillis) -> io::Result<()> {

@@ -10,8 +10,6 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::io::Errno;
-
 use crate::directory::Fault;
 use crate::fs::{File, Fs, OpenMode};
 use crate::log::aside::copy_range_and_sync;
@@ -29,16 +27,21 @@ pub(crate) enum HardLinkStatus {
 }
 
 /// Classifies the hard links of `file`, which was opened as `path`.
-pub(crate) fn classify_hard_links(file: &dyn File, path: &Path) -> io::Result<HardLinkStatus> {
-    let open = file.fd().map(rustix::fs::fstat).transpose()?;
-    let Some(open) = open.filter(|open| open.st_nlink > 0) else {
+pub(crate) fn classify_hard_links(
+    fs: &dyn Fs,
+    path: &Path,
+    file: &dyn File,
+) -> Result<HardLinkStatus, Fault> {
+    let links = file.link_count().map_err(Fault::from_io_error)?;
+    if links == 0 {
         return Ok(HardLinkStatus::Own);
-    };
-    match rustix::fs::stat(path) {
-        Ok(named) if named.st_ino == open.st_ino && open.st_nlink == 1 => Ok(HardLinkStatus::Own),
-        Ok(named) if named.st_ino == open.st_ino => Ok(HardLinkStatus::Shared),
-        Ok(_) | Err(Errno::NOENT) => Ok(HardLinkStatus::Others),
-        Err(error) => Err(error.into()),
+    }
+    let inode = file.stat().map_err(Fault::from_io_error)?.inode;
+    match fs.inode(path) {
+        Ok(named) if named == inode && links == 1 => Ok(HardLinkStatus::Own),
+        Ok(named) if named == inode => Ok(HardLinkStatus::Shared),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Fault::from_io_error(error)),
+        Ok(_) | Err(_) => Ok(HardLinkStatus::Others),
     }
 }
 

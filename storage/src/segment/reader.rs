@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use crate::batch::{BatchHeader, BatchView, CRC_INPUT_START, HEADER_SIZE};
 use crate::crc::Crc32c;
-use crate::fs::{File, read_direct_at};
+use crate::fs::File;
 use crate::segment::scan::ScanError;
 
 /// For a batch above this size, the CRC is verified before the read buffer grows to hold the batch.
@@ -31,8 +31,7 @@ pub(crate) struct BatchReader<'a> {
     read_ahead_end: u64,
     /// The number of bytes read from the file since the last call of `take_bytes_read`.
     bytes_read: u64,
-    /// Whether the file uses direct I/O, which bypasses the page cache.
-    is_direct: bool,
+    bypasses_cache: bool,
 }
 
 impl<'a> BatchReader<'a> {
@@ -47,14 +46,14 @@ impl<'a> BatchReader<'a> {
             capacity: capacity.max(4096),
             read_ahead_end: size,
             bytes_read: 0,
-            is_direct: false,
+            bypasses_cache: false,
         }
     }
 
-    /// Switches to the aligned reads that direct I/O requires. Call this if
-    /// `fs::try_enable_direct_io` has succeeded.
-    pub(crate) fn enable_direct_io(&mut self) {
-        self.is_direct = true;
+    /// Reads the disk instead of the page cache from now on. Call this only if
+    /// `fs::can_bypass_cache` allows it.
+    pub(crate) fn bypass_cache(&mut self) {
+        self.bypasses_cache = true;
     }
 
     /// Tells the reader that the bytes from `end` on are probably not needed.
@@ -208,8 +207,8 @@ impl<'a> BatchReader<'a> {
     }
 
     fn read_at(&self, buffer: &mut [u8], position: u64) -> Result<usize, ScanError> {
-        let read = if self.is_direct {
-            read_direct_at(self.file, buffer, position)
+        let read = if self.bypasses_cache {
+            self.file.read_uncached_at(buffer, position)
         } else {
             self.file.read_at(buffer, position)
         };

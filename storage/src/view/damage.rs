@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use super::{LogView, ReadError};
 use crate::checksums::is_corruption_error;
-use crate::fs::{OpenMode, try_enable_direct_io};
+use crate::fs::{OpenMode, can_bypass_cache};
 use crate::ids::Offset;
 use crate::index::INDEX_BYTES_MAX;
 use crate::log::files::is_small_log;
@@ -171,8 +171,8 @@ fn verify_batches_on_disk(
     })?;
     let capacity = usize::try_from(bytes_max.min(1 << 20)).unwrap_or_default();
     let mut reader = VerifyingBatchReader::new(expected, &*file, anchor, capacity);
-    if try_enable_direct_io(&*file) {
-        reader.batch_reader().enable_direct_io();
+    if can_bypass_cache(&*file) {
+        reader.batch_reader().bypass_cache();
     }
     while reader.verify_and_skip_batch()? {
         let boundary = reader.next_boundary();

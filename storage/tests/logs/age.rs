@@ -44,6 +44,10 @@ impl Fs for OpenCountingFs {
         self.fs.open(path, mode)
     }
 
+    fn inode(&self, path: &Path) -> io::Result<u64> {
+        self.fs.inode(path)
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         self.fs.list(dir)
     }

@@ -1,6 +1,6 @@
 //! Tests of a restart on a file system that syncs a segment without storing it, as ext4 on Linux 6.18
-//! does after a failed sync (decision 0004). They use real files, because recovery reads the disk
-//! with direct I/O.
+//! does after a failed sync (decision 0004). They use real files, so that they also cover
+//! direct I/O. The module `crash` draws the same faults at random on the simulated disk.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -53,6 +53,10 @@ impl Fs for UnwrittenFs {
         StdFs.rename(from, to)
     }
 
+    fn inode(&self, path: &Path) -> io::Result<u64> {
+        Ok(self.open(path, OpenMode::Read)?.stat()?.inode)
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
         StdFs.list(dir)
     }
@@ -79,9 +83,16 @@ impl Fs for UnwrittenFs {
 }
 
 impl File for UnwrittenFile {
-    /// Direct reads use this descriptor.
     fn fd(&self) -> Option<BorrowedFd<'_>> {
-        self.disk.fd()
+        None
+    }
+
+    fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.disk.read_uncached_at(buf, position)
+    }
+
+    fn link_count(&self) -> io::Result<u64> {
+        self.disk.link_count()
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
