@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::intact::next_intact_batch_position;
 use super::leftovers::{self, LogFileListing};
 use super::salvage::remove_offset_and_time_indexes;
-use super::write_back::{Rewriter, store_if_only_cached};
+use super::write_back::{Rewriter, should_skip_rewrite, store_if_only_cached};
 use super::{
     Fault, FileKind, LeaderEpoch, LogContext, LogState, Offset, OpenError, ReadError, RecoveredLog,
     ScanError, epochs,
@@ -223,12 +223,10 @@ fn scan_segment(
             unsynced_from.get_or_insert(position);
             let rewriter = match &mut rewriter {
                 Some(rewriter) => rewriter,
-                None => rewriter.insert(Rewriter::new(
-                    &context.home,
-                    base,
-                    Arc::clone(&file),
-                    position,
-                )?),
+                None => {
+                    let skips = should_skip_rewrite(&context.home, base, &*file, position)?;
+                    rewriter.insert(Rewriter::new(Arc::clone(&file), position, skips)?)
+                }
             };
             rewriter.add(batch)
         })?;

@@ -38,30 +38,36 @@ pub(super) struct Rewriter {
     has_skipped: bool,
 }
 
+/// Whether the scan must not write a segment again from the byte `position` on, and should only
+/// compare it with the disk.
+pub(super) fn should_skip_rewrite(
+    home: &SegmentDir,
+    base: Offset,
+    file: &dyn File,
+    position: u64,
+) -> Result<bool, Fault> {
+    let path = home.path(base, FileKind::Log);
+    if linked::classify_hard_links(&*home.fs, &path, file)? != HardLinkStatus::Own {
+        return Ok(true);
+    }
+    let size = file.stat().map_err(Fault::from_io_error)?.len;
+    let needed = size.saturating_sub(position) + FREE_BYTES_MIN;
+    let space = home.fs.space(&home.dir);
+    let is_short_of_space = space.is_ok_and(|space| space.available < needed);
+    // If the disk cannot be read directly, a rewrite is the only protection.
+    Ok(is_short_of_space && open_uncached(&*home.fs, &path)?.is_some())
+}
+
 impl Rewriter {
-    /// Prepares to rewrite the segment at `base` from the byte `position` on.
-    pub(super) fn new(
-        home: &SegmentDir,
-        base: Offset,
-        file: Arc<dyn File>,
-        position: u64,
-    ) -> Result<Self, Fault> {
-        let stat = file.stat().map_err(Fault::from_io_error)?;
-        let path = home.path(base, FileKind::Log);
-        let links = linked::classify_hard_links(&*home.fs, &path, &*file)?;
-        let needed = stat.len.saturating_sub(position) + FREE_BYTES_MIN;
-        let space = home.fs.space(&home.dir);
-        let is_short_of_space = space.is_ok_and(|space| space.available < needed);
-        // If the disk cannot be read directly, a rewrite is the only protection.
-        let has_skipped = links != HardLinkStatus::Own
-            || (is_short_of_space && open_uncached(&*home.fs, &path)?.is_some());
+    /// Prepares to rewrite `file` from the byte `position` on. With `skips`, nothing is written.
+    pub(super) fn new(file: Arc<dyn File>, position: u64, skips: bool) -> Result<Self, Fault> {
         Ok(Self {
+            modified: file.stat().map_err(Fault::from_io_error)?.modified,
             file,
-            modified: stat.modified,
             position,
             chunk: Vec::new(),
             bytes_since_start_sync: 0,
-            has_skipped,
+            has_skipped: skips,
         })
     }
 
@@ -112,31 +118,48 @@ pub(super) fn store_if_only_cached(
     file: Arc<dyn File>,
     bytes: Range<u64>,
 ) -> Result<Arc<dyn File>, OpenError> {
+    let fs = &*home.fs;
     let path = home.path(base, FileKind::Log);
-    if is_intact_on_disk(&*home.fs, &path, bytes.clone())? {
+    if is_intact_on_disk(fs, &path, bytes.clone())? {
         return Ok(file);
     }
-    let links = linked::classify_hard_links(&*home.fs, &path, &*file)?;
-    if links == HardLinkStatus::Own {
-        let mut rewriter = Rewriter::new(home, base, Arc::clone(&file), bytes.start)?;
-        rewriter.has_skipped = false;
+    if linked::classify_hard_links(fs, &path, &*file)? == HardLinkStatus::Own {
+        let mut rewriter = Rewriter::new(Arc::clone(&file), bytes.start, false)?;
         verify_batches(&*file, base, bytes.clone(), |batch| rewriter.add(batch))?;
         if !rewriter.finish()? {
             return Err(Fault::Full.into());
         }
         file.sync().map_err(Fault::Sync)?;
-        if is_intact_on_disk(&*home.fs, &path, bytes.clone())? {
-            return Ok(file);
+    }
+    // The scan has no other source for a dropped page. The error makes recovery salvage the log.
+    let check_copy = |copy: &dyn File| verify_batches(copy, base, bytes.clone(), |_| Ok(()));
+    copy_unless_on_disk(fs, &home.dir, base, file, [bytes.clone()], check_copy)
+}
+
+/// Compares the batches in `ranges` of a synced segment with the disk, and durably replaces the
+/// segment with a copy if they differ. Returns the file to use from now on.
+///
+/// The copy has zeros wherever the kernel has dropped a page that the disk lacks. So the copy is
+/// passed to `allow_for_dropped_pages`, which must restore these bytes or report their loss.
+pub(crate) fn copy_unless_on_disk<E: From<Fault>>(
+    fs: &dyn Fs,
+    log_dir: &Path,
+    base: Offset,
+    file: Arc<dyn File>,
+    ranges: impl IntoIterator<Item = Range<u64>>,
+    allow_for_dropped_pages: impl FnOnce(&dyn File) -> Result<(), E>,
+) -> Result<Arc<dyn File>, E> {
+    let path = log_dir.join(FileKind::Log.file_name(base));
+    for bytes in ranges {
+        if !is_intact_on_disk(fs, &path, bytes)? {
+            let size = file.stat().map_err(Fault::from_io_error)?.len;
+            let copy = linked::replace_with_copy(fs, &path, &*file, size)?;
+            fs.sync_dir(log_dir).map_err(Fault::from_sync_dir_error)?;
+            allow_for_dropped_pages(&*copy)?;
+            return Ok(copy);
         }
     }
-    let copy = linked::replace_with_copy(&*home.fs, &path, &*file, bytes.end)?;
-    home.fs
-        .sync_dir(&home.dir)
-        .map_err(Fault::from_sync_dir_error)?;
-    // The copy has zeros wherever the kernel has dropped a page that the disk lacks. The error
-    // makes recovery salvage the log.
-    verify_batches(&*copy, base, bytes, |_| Ok(()))?;
-    Ok(copy)
+    Ok(file)
 }
 
 /// Checks each batch in `bytes`, and passes it to `each`.
@@ -163,7 +186,7 @@ fn open_uncached(fs: &dyn Fs, path: &Path) -> Result<Option<Arc<dyn File>>, Faul
 
 /// Whether `bytes` of a segment are the same batches on the disk as in the page cache. Returns true
 /// if the page cache cannot be bypassed.
-pub(crate) fn is_intact_on_disk(
+pub(super) fn is_intact_on_disk(
     fs: &dyn Fs,
     path: &Path,
     bytes: Range<u64>,

@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -22,9 +23,8 @@ use crate::fs::{DirEntry, File, Fs, OpenMode, open_if_exists, read_exact_at, wri
 use crate::ids::Offset;
 use crate::journal::{JournalError, LogKey, LogState};
 use crate::log_dir::names::log_dir_name;
-use crate::recovery::write_back::is_intact_on_disk;
+use crate::recovery::write_back::copy_unless_on_disk;
 use crate::segment::FileKind;
-use crate::segment::linked::replace_with_copy;
 
 /// The state of each log, as recorded in the data directory's partition journal.
 pub(crate) type LogStates = BTreeMap<LogKey, LogState>;
@@ -282,14 +282,11 @@ impl SegmentEntries<'_> {
             None => return Ok(()),
         };
         self.write_and_sync(&*file)?;
-        if !self.is_on_disk(fs)? {
-            let size = file.stat().map_err(Fault::from_io_error)?.len;
-            let copy = replace_with_copy(fs, &self.segment, &*file, size)?;
-            // The copy has zeros wherever the kernel has dropped a page that the disk lacks.
-            self.write_and_sync(&*copy)?;
-            fs.sync_dir(&self.log_dir)
-                .map_err(Fault::from_sync_dir_error)?;
-        }
+        // After a failed sync, ext4 may sync the same bytes again without storing them (decision
+        // 0004).
+        let ranges = self.byte_ranges();
+        let restore = |copy: &dyn File| self.write_and_sync(copy);
+        copy_unless_on_disk(fs, &self.log_dir, self.base, file, ranges, restore)?;
         Ok(())
     }
 
@@ -301,18 +298,14 @@ impl SegmentEntries<'_> {
         file.sync().map_err(Fault::Sync)
     }
 
-    /// After a failed sync, ext4 may sync the same bytes again without storing them (decision 0004).
-    fn is_on_disk(&self, fs: &dyn Fs) -> Result<bool, Fault> {
+    /// The bytes of the segment that the entries cover. Adjacent entries form one range.
+    fn byte_ranges(&self) -> Vec<Range<u64>> {
         let start = |entry: &Entry<'_>| u64::from(entry.position);
-        let end = |entry: &Entry<'_>| start(entry) + entry.batches.len() as u64;
-        for run in self.entries.chunk_by(|one, next| end(one) == start(next)) {
-            if let Some((first, last)) = run.first().zip(run.last())
-                && !is_intact_on_disk(fs, &self.segment, start(first)..end(last))?
-            {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        let runs = self
+            .entries
+            .chunk_by(|one, next| one.end_position() == start(next));
+        runs.filter_map(|run| Some(start(run.first()?)..run.last()?.end_position()))
+            .collect()
     }
 
     /// Decides why this segment's file is missing. Returns `true` if it was lost, and `false` if
