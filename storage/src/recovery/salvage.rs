@@ -11,7 +11,7 @@
 use std::ops::Range;
 
 use super::intact::{self, Hole, IntactRange, SegmentAnalysis, SegmentConstraints};
-use super::write_back::is_intact_on_disk;
+use super::write_back::{is_intact_on_disk, verify_batches};
 use super::{
     Fault, FileKind, LeaderEpoch, LogContext, LogState, Offset, OpenError, ReadError, SegmentDir,
     epochs, leftovers, load, open_segment_if_exists,
@@ -24,6 +24,9 @@ use crate::log::files::ignore_missing;
 use crate::log::{aborted_files, aside};
 use crate::segment::replace_small_file;
 use crate::time::WallMillis;
+
+/// How often a salvage is tried if the file keeps changing between its analysis and its copy.
+const ATTEMPTS_MAX: u32 = 5;
 
 /// The contents of a new segment: either bytes copied from the damaged file, or a placeholder for
 /// lost offsets.
@@ -43,11 +46,24 @@ impl ReplacementSegment<'_> {
 
 /// Repairs the damaged or missing segment at `base`: keeps its intact batches, covers lost offsets
 /// with empty batches, and rebuilds the indexes.
+///
+/// A batch may be intact only in the page cache. If the kernel drops its page before the batch is
+/// copied, the copy is discarded and the segment is analysed again.
 pub(super) fn salvage_segment(
     context: &LogContext,
     state: &LogState,
     base: Offset,
 ) -> Result<(), OpenError> {
+    for _ in 1..ATTEMPTS_MAX {
+        match try_salvage(context, state, base) {
+            Err(error) if error.damaged_segment_base_offset() == Some(base) => {}
+            outcome => return outcome,
+        }
+    }
+    try_salvage(context, state, base)
+}
+
+fn try_salvage(context: &LogContext, state: &LogState, base: Offset) -> Result<(), OpenError> {
     let home = &context.home;
     let next = leftovers::clean_up_and_list_files(home)?
         .bases
@@ -217,7 +233,7 @@ fn replace_damaged_segment(
     mut parts: Vec<(Offset, ReplacementSegment<'_>)>,
     modified: WallMillis,
     replaced: Option<WallMillis>,
-) -> Result<(), Fault> {
+) -> Result<(), OpenError> {
     let sync_names = || {
         home.fs
             .sync_dir(&home.dir)
@@ -244,11 +260,12 @@ fn replace_damaged_segment(
         };
         write_segment(home, &name, modified, |file| match part {
             ReplacementSegment::Copy(from, bytes) => {
-                aside::copy_range_and_sync(*from, bytes.clone(), file)
+                aside::copy_range_and_sync(*from, bytes.clone(), file)?;
+                verify_batches(file, base, 0..part.size(), |_| Ok(()))
             }
             ReplacementSegment::Hole(offsets, epoch) => {
-                write_all_at(file, &encode_lost_records_placeholder(offsets, *epoch), 0)
-                    .map_err(Fault::from_io_error)
+                let placeholder = encode_lost_records_placeholder(offsets, *epoch);
+                Ok(write_all_at(file, &placeholder, 0).map_err(Fault::from_io_error)?)
             }
         })?;
     }
@@ -268,16 +285,16 @@ fn replace_damaged_segment(
     if has_first {
         home.fs.rename(&swap, &path).map_err(Fault::from_io_error)?;
     }
-    sync_names()
+    Ok(sync_names()?)
 }
 
 /// Writes a log file under a temporary name, syncs it, and gives it the name `path`.
-pub(super) fn write_segment(
+pub(super) fn write_segment<E: From<Fault>>(
     home: &SegmentDir,
     path: &std::path::Path,
     modified: WallMillis,
-    fill: impl FnOnce(&dyn File) -> Result<(), Fault>,
-) -> Result<(), Fault> {
+    fill: impl FnOnce(&dyn File) -> Result<(), E>,
+) -> Result<(), E> {
     let temporary = path.with_added_extension("tmp");
     let file = home
         .fs
@@ -290,9 +307,8 @@ pub(super) fn write_segment(
     })?;
     file.set_modified(modified).map_err(Fault::from_io_error)?;
     file.sync().map_err(Fault::Sync)?;
-    home.fs
-        .rename(&temporary, path)
-        .map_err(Fault::from_io_error)
+    let renamed = home.fs.rename(&temporary, path);
+    Ok(renamed.map_err(Fault::from_io_error)?)
 }
 
 /// Prepares the index files for a new segment with the base offset `start`, which is split off the

@@ -163,7 +163,7 @@ pub(crate) fn copy_unless_on_disk<E: From<Fault>>(
 }
 
 /// Checks each batch in `bytes`, and passes it to `each`.
-fn verify_batches(
+pub(super) fn verify_batches(
     file: &dyn File,
     base: Offset,
     bytes: Range<u64>,
