@@ -5,11 +5,14 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::names::Names;
 use crate::rng::Rng;
 
 const SECTOR: usize = 512;
+/// A page is smaller than a real one, so that the small files of tests have several.
+const PAGE: usize = 512;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Inode {
@@ -17,6 +20,9 @@ pub(super) struct Inode {
     pub(super) durable: Vec<u8>,
     /// The writes since the last sync, in order.
     pub(super) pending: Vec<WriteOp>,
+    /// The bytes that stay zero on the disk whatever is written to them, until a truncation frees
+    /// them or the power fails.
+    pub(super) unwritten: Vec<Range<usize>>,
 }
 
 #[derive(Clone, Debug)]
@@ -33,9 +39,23 @@ pub(super) struct Image {
 }
 
 impl Inode {
-    pub(super) fn write(&mut self, op: WriteOp) {
+    /// Returns whether some of the bytes are written in vain.
+    pub(super) fn write(&mut self, mut op: WriteOp) -> bool {
         apply_write(&mut self.live, &op);
+        let mut is_vain = false;
+        for range in &mut self.unwritten {
+            match &mut op {
+                WriteOp::SetSize(size) => range.end = range.end.min(*size),
+                WriteOp::Write { start, bytes } => {
+                    for at in range.start.max(*start)..range.end.min(*start + bytes.len()) {
+                        bytes[at - *start] = 0;
+                        is_vain = true;
+                    }
+                }
+            }
+        }
         self.pending.push(op);
+        is_vain
     }
 
     pub(super) fn sync(&mut self) {
@@ -56,9 +76,31 @@ impl Inode {
 
     /// Forgets the pending writes, as Linux does after a failed write-back. Readers still see their
     /// bytes, but no later sync stores them. Only the file's size can still become durable.
-    pub(super) fn fail_write_back(&mut self) {
+    ///
+    /// With `are_rewrites_vain`, the blocks by which these writes extended the file stay unwritten.
+    pub(super) fn fail_write_back(&mut self, are_rewrites_vain: bool) {
         self.pending.retain(|op| matches!(op, WriteOp::SetSize(_)));
+        if are_rewrites_vain {
+            let allocated = self.on_disk().len();
+            self.unwritten.push(allocated..self.live.len());
+        }
         self.pending.push(WriteOp::SetSize(self.live.len()));
+    }
+
+    /// Evicts one of the pages that differ from the disk, so that readers get the disk's bytes.
+    /// Returns whether there was such a page.
+    pub(super) fn drop_page(&mut self, rng: &mut Rng) -> bool {
+        let on_disk = self.on_disk().into_owned();
+        let pages = self.live.chunks_mut(PAGE).zip(on_disk.chunks(PAGE));
+        let mut differing: Vec<_> = pages
+            .filter(|(cached, stored)| **cached != **stored)
+            .collect();
+        if differing.is_empty() {
+            return false;
+        }
+        let (cached, stored) = differing.swap_remove(rng.index(differing.len()));
+        cached.copy_from_slice(stored);
+        true
     }
 
     /// Returns how many pending writes were lost and torn.
@@ -78,6 +120,7 @@ impl Inode {
             }
         }
         self.live.clone_from(&self.durable);
+        self.unwritten.clear();
         (lost, torn)
     }
 }

@@ -7,7 +7,10 @@
 //!
 //! - A handle belongs to one boot. After a crash or a kill the old handles return errors, because
 //!   the process that owned them is dead.
-//! - Everything random comes from the seed given to `crash`.
+//! - After a failed write-back, the live image has bytes that the disk lacks. Writing them again
+//!   [may be in vain](SimDisk::make_rewrites_vain), and their pages
+//!   [may be dropped](SimDisk::drop_pages) (decision 0004).
+//! - Everything random comes from the seeds that the caller gives.
 
 #![allow(
     clippy::missing_errors_doc,
@@ -56,6 +59,9 @@ struct State {
 struct Faults {
     failing_syncs: u64,
     is_next_start_failing: bool,
+    are_rewrites_vain: bool,
+    /// The percentage of reads before which a page is dropped, and the source of these choices.
+    page_drops: Option<(u64, Rng)>,
     /// Bytes by which files may still grow.
     space_left: Option<u64>,
     /// The number of calls that may still open a file or directory.
@@ -97,6 +103,10 @@ pub struct DiskCounts {
     pub lost: u64,
     /// Pending writes that a power cut applied only in part.
     pub torn: u64,
+    /// Writes that were at least partly in vain.
+    pub vain_writes: u64,
+    /// Dropped pages that had bytes which the disk lacked.
+    pub dropped_pages: u64,
 }
 
 impl SimDisk {
@@ -145,6 +155,31 @@ impl SimDisk {
     /// again.
     pub fn fail_next_syncs(&self, count: u64) {
         self.lock().faults.failing_syncs = count;
+    }
+
+    /// Fails the kernel's background write-back of about half of the files, as the seed says. Their
+    /// unsynced bytes are then as after a failed sync. No call reports this, so kill the process.
+    pub fn fail_write_backs(&self, seed: u64) {
+        let mut rng = Rng::new(seed);
+        let state = &mut *self.lock();
+        for inode in state.image.inodes.values_mut() {
+            if !inode.pending.is_empty() && rng.chance(50) {
+                inode.fail_write_back(state.faults.are_rewrites_vain);
+            }
+        }
+    }
+
+    /// If the write-back of appended bytes fails from now on, writing them again is in vain, as on
+    /// ext4 of Linux 6.18: the sync succeeds, but the disk keeps zeros. Those bytes stay so after
+    /// a kill, until they are truncated or the power fails.
+    pub fn make_rewrites_vain(&self) {
+        self.lock().faults.are_rewrites_vain = true;
+    }
+
+    /// Before `percent` of the reads, the kernel drops a cached page of that file. Any bytes of the
+    /// page that the disk lacks are then lost.
+    pub fn drop_pages(&self, percent: u64, seed: u64) {
+        self.lock().faults.page_drops = Some((percent, Rng::new(seed)));
     }
 
     /// The next [`SimFile::start_sync`] fails. The sync after it does not report the error again.
@@ -235,7 +270,7 @@ impl SimDisk {
         let inode = Inode {
             durable: bytes.clone(),
             live: bytes,
-            pending: Vec::new(),
+            ..Inode::default()
         };
         state.image.inodes.insert(id, inode);
         state.image.names.plant(path, id);
@@ -257,6 +292,7 @@ impl SimDisk {
             change(&mut inode.live);
             inode.durable.clone_from(&inode.live);
             inode.pending.clear();
+            inode.unwritten.clear();
         }
     }
 
@@ -297,7 +333,7 @@ impl State {
 
     fn fail_write_back(&mut self, inode: u64) {
         if let Some(inode) = self.image.inodes.get_mut(&inode) {
-            inode.fail_write_back();
+            inode.fail_write_back(self.faults.are_rewrites_vain);
         }
     }
 
@@ -511,8 +547,16 @@ impl SimFile {
 
     fn apply_faults_of_read(&self) -> io::Result<()> {
         self.run_hook(|faults| faults.before_read.take())?;
-        if self.fs.state()?.faults.are_reads_failing {
+        let mut state = self.fs.state()?;
+        let state = &mut *state;
+        if state.faults.are_reads_failing {
             return Err(Errno::IO.into());
+        }
+        if let Some((percent, rng)) = &mut state.faults.page_drops
+            && rng.chance(*percent)
+            && let Some(inode) = state.image.inodes.get_mut(&self.inode)
+        {
+            state.counts.dropped_pages += u64::from(inode.drop_page(rng));
         }
         Ok(())
     }
@@ -545,7 +589,8 @@ impl SimFile {
         }
         state.counts.writes += 1;
         let kept = bytes.get(..count).unwrap_or_default().to_vec();
-        inode.write(WriteOp::Write { start, bytes: kept });
+        let is_vain = inode.write(WriteOp::Write { start, bytes: kept });
+        state.counts.vain_writes += u64::from(is_vain);
         state.change()?;
         Ok(count)
     }

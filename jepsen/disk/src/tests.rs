@@ -135,6 +135,40 @@ fn an_uncached_read_sees_pending_writes_but_not_failed_ones() {
 }
 
 #[test]
+fn a_rewrite_is_in_vain_until_its_bytes_are_truncated() {
+    let (disk, file) = disk_with(b"a");
+    file.write_some_at(1, b"bc").unwrap();
+    disk.make_rewrites_vain();
+    disk.fail_next_syncs(1);
+    assert!(file.sync().is_err());
+    disk.kill();
+    let file = disk.mount().open(Path::new("/d/f")).unwrap();
+    file.write_some_at(0, b"ABCD").unwrap();
+    file.sync().unwrap();
+    assert_eq!(disk.read(Path::new("/d/f")).unwrap(), b"ABCD");
+    assert_eq!(bytes_on_disk(&file), b"A\0\0D");
+    file.set_size(2).unwrap();
+    file.write_some_at(1, b"xy").unwrap();
+    file.sync().unwrap();
+    disk.crash(1);
+    assert_eq!(disk.read(Path::new("/d/f")).unwrap(), b"A\0y");
+}
+
+#[test]
+fn a_dropped_page_loses_only_the_bytes_whose_sync_failed() {
+    let (disk, file) = disk_with(b"a");
+    file.write_some_at(1, b"b").unwrap();
+    disk.fail_next_syncs(1);
+    assert!(file.sync().is_err());
+    file.write_some_at(2, b"c").unwrap();
+    disk.drop_pages(100, 1);
+    let mut bytes = [9; 3];
+    file.read_some_at(0, &mut bytes).unwrap();
+    assert_eq!(&bytes, b"a\0c");
+    assert_eq!(disk.counts().dropped_pages, 1);
+}
+
+#[test]
 fn a_file_counts_its_hard_links() {
     let (disk, file) = disk_with(b"a");
     disk.hard_link(Path::new("/d/f"), Path::new("/e/g"));

@@ -1,5 +1,5 @@
-//! Runs random sequences of operations and power failures on a simulated disk. After each failure,
-//! the recovered log must:
+//! Runs random sequences of operations, power failures and failed syncs on a simulated disk. After
+//! each failure, the recovered log must:
 //! - be a prefix of the appended records, and include all flushed records (invariants S6, S1);
 //! - have the right leader epochs (invariant R6).
 
@@ -7,11 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_sim_disk::SimDisk;
 use ottla_sim_disk::rng::Rng;
+use ottla_sim_disk::{DiskCounts, SimDisk};
 use ottla_storage::Offset;
 use ottla_storage::log::{FlushConfig, LogConfig, PartitionLog, RetentionConfig, SegmentConfig};
-use ottla_storage::log_dir::LogDirOptions;
+use ottla_storage::log_dir::{LogDirOptions, StartError};
 
 use crate::support::*;
 
@@ -68,6 +68,15 @@ impl PossibleLogContents {
             };
             let newest = visible(self.current_records());
             self.histories.retain(|history| visible(history) == newest);
+        }
+    }
+
+    /// Treats all records as flushed, because the page cache keeps them when only the process is
+    /// killed. Does nothing while a truncation is pending, when the log has several histories.
+    fn expect_all_records(&mut self) {
+        if let [only] = self.histories.as_slice() {
+            let end = only.last().map_or(self.log_start, |(offset, _)| offset + 1);
+            self.flushed = self.flushed.max(end);
         }
     }
 
@@ -198,25 +207,34 @@ fn truncate_at_random(
     }
 }
 
-/// Simulates one run of the broker. It recovers the log, performs random operations, and ends
-/// without a clean shutdown.
-fn run_random_operations_until_crash(
+/// With an odd seed, a test uses the settings of a directory with very many logs. Idle files are
+/// closed, and small logs get no index files and no producer snapshot.
+fn is_frugal(seed: u64) -> bool {
+    seed % 2 == 1
+}
+
+fn start_directory(disk: &SimDisk, seed: u64) -> Result<Bench, StartError> {
+    let tune = |options: &mut LogDirOptions| {
+        options.tuning.write_ahead_file_bytes = 2000;
+        if is_frugal(seed) {
+            (options.tuning.open_files, options.tuning.crowded_from) = (6, 0);
+        }
+    };
+    start_with(Arc::new(disk.mount()), Path::new("/data"), tune)
+}
+
+/// Simulates one run of the broker. It recovers the log, and performs fewer than `steps` random
+/// operations.
+fn run_random_operations(
     disk: &SimDisk,
     model: &mut PossibleLogContents,
     rng: &mut Rng,
     seed: u64,
     leader: u16,
-) {
-    // With an odd seed, use the settings of a directory with very many logs. Idle files are closed,
-    // and small logs get no index files and no producer snapshot.
-    let is_frugal = seed % 2 == 1;
-    let tune = |options: &mut LogDirOptions| {
-        options.tuning.write_ahead_file_bytes = 2000;
-        if is_frugal {
-            (options.tuning.open_files, options.tuning.crowded_from) = (6, 0);
-        }
-    };
-    let bench = start_with(Arc::new(disk.mount()), Path::new("/data"), tune).unwrap();
+    steps: u64,
+) -> (PartitionLog, Bench) {
+    let bench =
+        start_directory(disk, seed).unwrap_or_else(|error| panic!("seed {seed}: {error:?}"));
     if seed % 4 >= 2 {
         // Enable two optional storage features. Disable them again in leader epoch 3, as if the
         // cluster's feature level had been lowered.
@@ -235,8 +253,8 @@ fn run_random_operations_until_crash(
     if rng.chance(50) {
         log.assign_epoch(epoch(leader));
     }
-    for step in 0..rng.below(60) {
-        if is_frugal && step % 5 == 4 {
+    for step in 0..rng.below(steps) {
+        if is_frugal(seed) && step % 5 == 4 {
             // Run the pending flushes. Otherwise the unsynced segments would use up the limit on
             // open files.
             bench.dir.run_pending();
@@ -280,6 +298,7 @@ fn run_random_operations_until_crash(
             assert_epoch_cache_matches_batches(&log, seed);
         }
     }
+    (log, bench)
 }
 
 fn run_random_operations_and_crashes(seed: u64) {
@@ -287,31 +306,115 @@ fn run_random_operations_and_crashes(seed: u64) {
     let disk = SimDisk::new();
     let mut model = PossibleLogContents::new();
     for life in 0..6 {
-        run_random_operations_until_crash(&disk, &mut model, &mut rng, seed, life);
+        drop(run_random_operations(
+            &disk, &mut model, &mut rng, seed, life, 60,
+        ));
         if rng.chance(80) {
             disk.crash(rng.next_u64());
         } else {
-            // Killing the process preserves the page cache, so no record may be lost. To check
-            // that, the model treats all records as flushed. It does not do so while a truncation
-            // is pending, when the log has more than one possible history.
             disk.kill();
-            if let [only] = model.histories.as_slice() {
-                let end = only
-                    .last()
-                    .map_or(model.log_start, |(offset, _)| offset + 1);
-                model.flushed = model.flushed.max(end);
-            }
+            model.expect_all_records();
         }
     }
 }
 
+/// Appends a few records, some of which may be flushed, and then lets a sync fail.
+fn append_until_a_sync_fails(
+    disk: &SimDisk,
+    bench: &Bench,
+    log: &mut PartitionLog,
+    model: &mut PossibleLogContents,
+    leader: u16,
+    rng: &mut Rng,
+) {
+    for _ in 0..rng.below(6) {
+        append_random_batch(log, model, leader, rng);
+        bench.flush(log);
+    }
+    for _ in 0..rng.below(12) {
+        append_random_batch(log, model, leader, rng);
+    }
+    if rng.chance(70) {
+        disk.make_rewrites_vain();
+    }
+    disk.fail_next_syncs(1);
+    if rng.chance(50) {
+        bench.flush(log);
+    } else {
+        bench.settle();
+    }
+    model.update_after_flush(log, false);
+    // A disk that fails one sync may also have failed the writes to other files.
+    disk.fail_write_backs(rng.next_u64());
+}
+
+/// Draws the circumstances of the recovery after a failed sync.
+fn prepare_restart(disk: &SimDisk, model: &mut PossibleLogContents, rng: &mut Rng, seed: u64) {
+    // In the next two cases, the scan does not write the batches again before it compares them.
+    if rng.chance(15) {
+        disk.limit_space(Some(1 << 20));
+    }
+    if rng.chance(15) {
+        let dir = Path::new("/data").join(format!("{TOPIC}-0"));
+        let names = disk.mount().list(&dir).unwrap();
+        for name in names.iter().filter(|name| name.ends_with(".log")) {
+            disk.hard_link(&dir.join(name), &Path::new("/backup").join(name));
+        }
+    }
+    let drops_pages = rng.chance(60);
+    if drops_pages {
+        disk.drop_pages(5 + rng.below(25), rng.next_u64());
+    }
+    if rng.chance(20) {
+        // The power fails during the recovery, or right after it.
+        disk.crash_in(rng.below(40), rng.next_u64());
+        if let Ok(bench) = start_directory(disk, seed) {
+            bench.recover(&random_config(rng));
+        }
+        disk.crash(rng.next_u64());
+    } else if !drops_pages {
+        model.expect_all_records();
+    }
+}
+
+fn run_random_operations_and_failed_syncs(seed: u64) -> DiskCounts {
+    let mut rng = Rng::new(seed);
+    let disk = SimDisk::new();
+    let mut model = PossibleLogContents::new();
+    for life in 0..6 {
+        // Long runs would mostly delete the recovered records before the next failure.
+        let steps = if rng.chance(70) { 3 } else { 30 };
+        let (mut log, bench) =
+            run_random_operations(&disk, &mut model, &mut rng, seed, life, steps);
+        let fails_sync = life == 0 || rng.chance(50);
+        if fails_sync {
+            append_until_a_sync_fails(&disk, &bench, &mut log, &mut model, life, &mut rng);
+            disk.kill();
+            drop((log, bench));
+            prepare_restart(&disk, &mut model, &mut rng, seed);
+        } else {
+            disk.crash(rng.next_u64());
+        }
+    }
+    disk.counts()
+}
+
+fn seeds() -> std::ops::Range<u64> {
+    0..std::env::var("OTTLA_SEEDS").map_or(300, |seeds| seeds.parse().unwrap())
+}
+
 #[test]
 fn the_log_after_a_crash_is_a_prefix_that_includes_every_flushed_record() {
-    let seeds = std::env::var("OTTLA_SEEDS")
-        .ok()
-        .and_then(|seeds| seeds.parse().ok())
-        .unwrap_or(300);
-    for seed in 0..seeds {
-        run_random_operations_and_crashes(seed);
-    }
+    seeds().for_each(run_random_operations_and_crashes);
+}
+
+/// Invariants S1 and S7: what recovery keeps after a failed sync is on the disk, even if writing it
+/// again is in vain or the kernel drops its pages (decision 0004).
+#[test]
+fn the_log_after_a_failed_sync_is_a_prefix_that_survives_the_next_crash() {
+    let counts: Vec<_> = seeds()
+        .map(run_random_operations_and_failed_syncs)
+        .collect();
+    assert!(counts.iter().any(|it| it.vain_writes > 0));
+    assert!(counts.iter().any(|it| it.dropped_pages > 0));
 }

@@ -2,7 +2,7 @@
 //! that the disk lacks.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ottla_sim_disk::SimDisk;
@@ -61,8 +61,7 @@ fn records_behind_deleted_ones_whose_sync_failed_are_on_the_disk_after_recovery(
     assert!(log.advance_log_start(offset(4)));
     let expected = contents(&log);
     assert_eq!(expected.len(), 2);
-    let segment = format!("{DATA_DIR}/{TOPIC}-0/{:020}.log", 0);
-    let file = Fs::open(&disk.mount(), Path::new(&segment), OpenMode::Existing).unwrap();
+    let file = Fs::open(&disk.mount(), &first_segment(), OpenMode::Existing).unwrap();
     disk.fail_next_syncs(1);
     assert!(file.sync().is_err());
     disk.kill();
@@ -77,6 +76,40 @@ fn records_behind_deleted_ones_whose_sync_failed_are_on_the_disk_after_recovery(
     assert_eq!(contents(&log), expected);
 }
 
+fn first_segment() -> PathBuf {
+    format!("{DATA_DIR}/{TOPIC}-0/{:020}.log", 0).into()
+}
+
+/// Kills the node after a failed sync of its first segment. Writing those bytes again is in vain,
+/// and the kernel drops their pages at moments that depend on `seed`.
+fn fail_sync_then_drop_pages(disk: &SimDisk, seed: u64) {
+    let file = Fs::open(&disk.mount(), &first_segment(), OpenMode::Existing).unwrap();
+    disk.make_rewrites_vain();
+    disk.fail_next_syncs(1);
+    assert!(file.sync().is_err());
+    disk.kill();
+    disk.drop_pages(10, seed);
+}
+
+/// Regression: the salvage copied zeros in place of batches that it had just found intact, and the
+/// log went offline.
+#[test]
+fn a_damaged_log_opens_if_pages_are_dropped_during_its_salvage() {
+    for seed in 0..100 {
+        let disk = SimDisk::new();
+        let (bench, mut log) = restart(&disk);
+        append_many(&mut log, 3);
+        bench.flush(&mut log);
+        disk.corrupt(&first_segment(), |bytes| bytes[70] ^= 1);
+        append_many(&mut log, 9);
+        fail_sync_then_drop_pages(&disk, seed);
+
+        let (_bench, log) = restart(&disk);
+        assert_eq!(log.view().holes().count(), 1, "seed {seed}");
+        assert!(log.log_end() >= offset(3), "seed {seed}");
+    }
+}
+
 /// Regression: the lost records left a gap in the journal, so the start after the next reboot took
 /// the journal for damaged.
 #[test]
@@ -86,6 +119,7 @@ fn a_journal_whose_sync_failed_is_on_the_disk_after_a_restart() {
     append_many(&mut log, 5);
     let path = Path::new(DATA_DIR).join(journal::FILE_NAME);
     let file = Fs::open(&disk.mount(), &path, OpenMode::Existing).unwrap();
+    disk.make_rewrites_vain();
     disk.fail_next_syncs(1);
     assert!(file.sync().is_err());
     disk.kill();
