@@ -100,6 +100,7 @@ impl Broker {
             ottla_telemetry::clock::wall(),
         ));
         found.extend(self.security.unknown_groups_problem());
+        found.extend(settings::missing_line_problems(self, &image));
         let activity = self.activity.get().and_then(Weak::upgrade);
         found.extend(activity.and_then(|it| it.lag_problem()));
         let trouble = self.registry_summary().and_then(|it| it.trouble);

@@ -5,6 +5,9 @@
 //! deletes data takes the value that keeps the most data. For a partition's records, only the nodes
 //! that hold its replicas count. For any other setting, a difference changes nothing and is only
 //! reported.
+//!
+//! A missing line weakens nothing. If a node's configuration omits a setting that deletes or syncs
+//! data, the node *carries* its declared value over to the next run, unless the default is as safe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -16,13 +19,18 @@ use ottla_metadata::{BrokerId, MetadataImage, Overrides, TopicImage};
 use crate::describe::{self, ConfigEntry, Synonym};
 use crate::keys::key::list_items;
 use crate::keys::{broker_keys, remote_keys, security_keys, topic_keys};
-use crate::{ConfigSource, Layers, NodeConfig};
+use crate::{ConfigSource, Layers, NodeConfig, StaticConfig};
 
 /// The setting that turns off sidelining, and the early removal of silent followers from ISRs.
 pub const SIDELINE_ENABLE: &str = broker_keys::BROKER_SIDELINE_ENABLE.name;
 /// The name under which a broker declares whether it has an object store. The store's URL may hold
 /// a secret, so it is not declared.
 pub const HAS_STORE: &str = remote_keys::REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name;
+/// The name under which a node declares the bytes of memory that it may use.
+const MEMORY: &str = "node.memory.bytes";
+const AUTHORIZER: &str = security_keys::AUTHORIZER_CLASS_NAME.name;
+/// Kafka's stock `server.properties` has this line, so it does not show that anybody chose a week.
+const STOCK_RETENTION: (&str, &str) = (broker_keys::LOG_RETENTION_HOURS.name, "168");
 
 /// The nodes that declare their value of a setting.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,6 +54,7 @@ enum Safest {
     /// The items that all lists have.
     Common,
     Off,
+    On,
 }
 
 #[rustfmt::skip]
@@ -89,6 +98,7 @@ impl Safest {
             Self::Largest => values.max_by_key(size).map(str::to_owned),
             Self::Smallest => values.min_by_key(size).map(str::to_owned),
             Self::Off => values.min_by_key(|it| *it == "true").map(str::to_owned),
+            Self::On => values.max_by_key(|it| *it == "true").map(str::to_owned),
             Self::Common => {
                 let common = values.map(list_items).reduce(|mut common, other| {
                     common.retain(|item| other.contains(item));
@@ -98,6 +108,12 @@ impl Safest {
             }
         }
     }
+
+    /// Whether `value` protects some data that `other` does not.
+    fn prefers(self, value: &str, other: &str) -> bool {
+        self.of([value, other].into_iter())
+            .is_some_and(|it| it != other)
+    }
 }
 
 /// The topic setting for which the broker setting `name` provides the default.
@@ -106,27 +122,43 @@ fn topic_key(name: &str) -> Option<&'static topic_keys::TopicKey> {
     keys.find(|key| key.synonyms.first().is_some_and(|it| it.broker == name))
 }
 
-/// This node's own value of a setting, or an empty string if the setting has no value.
-fn own_value(layers: &Layers<'_>, name: &str) -> String {
-    let value = match topic_key(name) {
-        Some(key) => layers.topic_value(key).0,
-        None => broker_keys::find(name).and_then(|key| layers.broker_value(&key).0),
-    };
-    value.unwrap_or_default()
+/// This node's own value of a setting, and the layer that it comes from.
+fn own_entry(layers: &Layers<'_>, name: &str) -> (Option<String>, ConfigSource) {
+    match (topic_key(name), broker_keys::find(name)) {
+        (Some(key), _) => layers.topic_value(key),
+        (None, Some(key)) => layers.broker_value(&key),
+        (None, None) => (None, ConfigSource::Default),
+    }
 }
 
-/// The values that a node declares to the cluster, from the settings that it was started with.
-pub fn declare(config: &NodeConfig) -> Overrides {
+/// This node's own value of a setting, or an empty string if the setting has no value.
+fn own_value(layers: &Layers<'_>, name: &str) -> String {
+    own_entry(layers, name).0.unwrap_or_default()
+}
+
+impl Scope {
+    /// Whether a node declares the setting even if its configuration does not have it.
+    const fn includes(self, config: &NodeConfig) -> bool {
+        match self {
+            Self::Brokers => config.roles.is_broker,
+            Self::Controllers => config.roles.is_controller,
+            Self::All => true,
+            Self::Given => false,
+        }
+    }
+}
+
+/// The values that a node declares to the cluster: those that it was started with, those that it
+/// has carried over, and the `memory` in bytes that it may use.
+pub fn declare(config: &NodeConfig, memory: Option<u64>) -> Overrides {
     let layers = Layers::of_static(&config.values);
-    let roles = config.roles;
     let declared = SETTINGS.iter().filter(|(name, scope, _)| {
-        let is_given = config.values.text(name).is_some();
+        let is_given = config.values.text_or_carried(name).is_some();
         match scope {
-            Scope::Brokers => roles.is_broker,
-            Scope::Controllers => roles.is_controller || is_given,
+            Scope::Brokers => scope.includes(config),
+            Scope::Controllers | Scope::Given => scope.includes(config) || is_given,
             // A3: these values are free text, which may be a secret from a config provider.
             Scope::All => !config.values.is_secret(name),
-            Scope::Given => is_given,
         }
     });
     let declared = declared.map(|&(name, ..)| {
@@ -140,9 +172,229 @@ pub fn declare(config: &NodeConfig) -> Overrides {
         let items: BTreeSet<_> = value.split(separator).map(str::trim).collect();
         (name.to_owned(), Vec::from_iter(items).join(separator))
     });
-    let has_store = config.remote.url.is_some().to_string();
-    let store = roles.is_broker.then(|| (HAS_STORE.to_owned(), has_store));
-    declared.chain(store).collect()
+    let mut declared: Overrides = declared.collect();
+    // An empty value stands for no authorizer. The class may be a secret, but its presence is not.
+    if config.security.authorizer.is_some() {
+        let class = declared.entry(AUTHORIZER.to_owned());
+        class.or_insert_with(|| "on".to_owned());
+    } else {
+        declared.insert(AUTHORIZER.to_owned(), String::new());
+    }
+    if config.roles.is_broker {
+        let has_store = config.remote.url.is_some();
+        declared.insert(HAS_STORE.to_owned(), has_store.to_string());
+    }
+    declared.extend(memory.map(|bytes| (MEMORY.to_owned(), bytes.to_string())));
+    declared
+}
+
+/// The bytes of memory that each node has declared. A node of an older release declares none.
+pub fn memories(image: &MetadataImage) -> impl Iterator<Item = (BrokerId, u64)> {
+    let all = image.declared_settings();
+    all.filter_map(|(node, declared)| Some((node, declared.get(MEMORY)?.parse().ok()?)))
+}
+
+/// The settings that a node carries over, each with the rule that tells which value is safer.
+fn carried_settings() -> impl Iterator<Item = (&'static str, Scope, Safest)> {
+    SETTINGS.iter().filter_map(|&(name, scope, safest)| {
+        let safest = if name == broker_keys::FLUSH_ON_ACK.name {
+            Safest::On
+        } else if name == broker_keys::LOG_FLUSH_INTERVAL_MESSAGES.name {
+            Safest::Smallest
+        } else {
+            safest
+        };
+        (safest != Safest::Own && scope != Scope::Given).then_some((name, scope, safest))
+    })
+}
+
+/// Whether the configuration has the setting `name`, in any of its units.
+fn is_written_out(fixed: &StaticConfig, name: &str) -> bool {
+    let synonyms = topic_key(name).into_iter().flat_map(|it| it.synonyms);
+    let mut names = synonyms.map(|it| it.broker).chain([name]);
+    names.any(|name| {
+        let text = fixed.text(name);
+        text.is_some_and(|text| (name, text) != STOCK_RETENTION)
+    })
+}
+
+/// The static value of a setting on each node that has declared one.
+fn static_values<'a>(
+    image: &'a MetadataImage,
+    name: &'a str,
+) -> impl Iterator<Item = (BrokerId, &'a str)> {
+    let all = image.declared_settings();
+    all.filter_map(move |(node, declared)| Some((node, declared.get(name)?.as_str())))
+}
+
+/// A node that is starting, and the metadata that it has caught up with.
+#[derive(Clone, Copy, Debug)]
+pub struct Start<'a> {
+    pub config: &'a NodeConfig,
+    pub image: &'a MetadataImage,
+    /// Whether the node's disk was empty.
+    pub has_new_disk: bool,
+}
+
+/// What a starting node makes of the settings that delete or sync data.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Settlement {
+    /// The values that stand in for missing lines.
+    pub carried: Overrides,
+    /// The values that are written out, and keep or sync less than those of the last run.
+    pub weakened: Vec<Weakened>,
+}
+
+/// A change of a setting through which a node keeps or syncs less.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Weakened {
+    pub name: &'static str,
+    pub before: String,
+    pub now: String,
+}
+
+impl<'a> Start<'a> {
+    fn last_value(self, name: &'a str) -> Option<&'a str> {
+        let mut all = static_values(self.image, name);
+        all.find_map(|(node, value)| (node == self.config.node_id).then_some(value))
+    }
+
+    fn others(self, name: &'a str) -> impl Iterator<Item = (BrokerId, &'a str)> {
+        static_values(self.image, name).filter(move |(node, _)| *node != self.config.node_id)
+    }
+
+    fn agreed_value(self, name: &'a str) -> Option<&'a str> {
+        let mut values = self.others(name).map(|(_, value)| value);
+        let first = values.next()?;
+        values.all(|it| it == first).then_some(first)
+    }
+
+    /// Decides which values the node carries over. Its configuration must not carry any yet.
+    pub fn settle(self) -> Settlement {
+        let fixed = &self.config.values;
+        let mut settlement = Settlement::default();
+        for (name, scope, safest) in carried_settings() {
+            if scope == Scope::Brokers && !scope.includes(self.config) {
+                continue;
+            }
+            let own = own_value(&Layers::of_static(fixed), name);
+            let last = self.last_value(name);
+            if is_written_out(fixed, name) {
+                let before = last.filter(|it| safest.prefers(it, &own));
+                settlement.weakened.extend(before.map(|before| Weakened {
+                    name,
+                    before: before.to_owned(),
+                    now: own,
+                }));
+                continue;
+            }
+            let follows = (self.has_new_disk || last.is_none()) && scope.includes(self.config);
+            let agreed = self.agreed_value(name).filter(|_| follows);
+            // A node with a new disk may have both. Its last value has protected the other
+            // replicas too, so it gives that up only for a safer one.
+            let earlier = match (last, agreed) {
+                (Some(last), Some(agreed)) if safest.prefers(last, agreed) => Some(last),
+                _ => agreed.or(last),
+            };
+            if let Some(value) = earlier.filter(|it| safest.prefers(it, &own)) {
+                settlement.carried.insert(name.to_owned(), value.to_owned());
+            }
+        }
+        settlement
+    }
+
+    /// Checks that the node would not stop enforcing ACLs only because a line is missing.
+    ///
+    /// # Errors
+    /// The node must not serve.
+    pub fn check_authorizer(self) -> Result<(), MissingAuthorizer> {
+        if !self.config.security.omits_authorizer {
+            return Ok(());
+        }
+        match self.last_value(AUTHORIZER) {
+            Some("") => return Ok(()),
+            Some(_) => return Err(MissingAuthorizer::HadOne),
+            None => {}
+        }
+        let is_broker = |node| self.image.brokers().find(node).is_some();
+        let brokers = self.others(AUTHORIZER).filter(|(node, _)| is_broker(*node));
+        let mut brokers = brokers.peekable();
+        let others_have_one = brokers.peek().is_some() && brokers.all(|(_, it)| !it.is_empty());
+        if others_have_one && self.config.roles.is_broker {
+            return Err(MissingAuthorizer::OthersHaveOne);
+        }
+        Ok(())
+    }
+}
+
+/// Why a node without `authorizer.class.name` may not start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MissingAuthorizer {
+    #[error("this node had {AUTHORIZER} at its last start. {AUTHORIZER_ADVICE}")]
+    HadOne,
+    #[error("all other brokers have {AUTHORIZER}. {AUTHORIZER_ADVICE}")]
+    OthersHaveOne,
+}
+
+const AUTHORIZER_ADVICE: &str = "Without it, the node would ignore every ACL. Add the line to its \
+    configuration, or set authorizer.class.name=off if every client may do everything. Remove that \
+    value before a rollback, because release 0.1.8 reads it as on";
+
+/// A value that stands in for a missing line, and that no dynamic value overrides.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Carried<'a> {
+    pub name: &'a str,
+    pub value: &'a str,
+    has_stock_line: bool,
+}
+
+/// The carried values that are in force on the node with these `layers`.
+pub fn carried<'a>(layers: &Layers<'a>) -> impl Iterator<Item = Carried<'a>> {
+    let fixed = layers.fixed;
+    let in_force = fixed
+        .carried()
+        .filter(|(name, _)| own_entry(layers, name).1 == ConfigSource::Static);
+    in_force.map(move |(name, value)| Carried {
+        name,
+        value,
+        has_stock_line: name == broker_keys::LOG_RETENTION_MS.name
+            && fixed.text(STOCK_RETENTION.0).is_some(),
+    })
+}
+
+impl Carried<'_> {
+    /// What happens on `node`, and what would happen there after a rollback.
+    pub fn message(&self, node: BrokerId) -> String {
+        let Self { name, value, .. } = self;
+        let stock = if self.has_stock_line {
+            " (log.retention.hours=168 does not count, because Kafka's stock file has it)"
+        } else {
+            ""
+        };
+        let effect = if keeps_more(name, value, &self.default()) {
+            "delete data that is kept now"
+        } else {
+            "sync less often"
+        };
+        format!(
+            "the configuration of node {node} lacks {name}{stock}, so the node goes on with the cluster's earlier \
+             {name}={value}; a rollback to release 0.1.8 would use the default, and {effect}"
+        )
+    }
+
+    /// The two ways to end the warning.
+    pub fn cure(&self) -> String {
+        let Self { name, value, .. } = self;
+        format!(
+            "put the line {name}={value} back, or write out the value that you want, such as the default {name}={}; \
+             then restart the node",
+            self.default()
+        )
+    }
+
+    fn default(&self) -> String {
+        own_value(&Layers::of_static(&StaticConfig::default()), self.name)
+    }
 }
 
 /// Whether `node` has yet to declare its settings.
@@ -343,8 +595,7 @@ pub fn defaults(layers: &Layers<'_>, image: &MetadataImage) -> Overrides {
 /// Whether the setting `name` deletes data, and `value` keeps some data that `other` would delete.
 pub fn keeps_more(name: &str, value: &str, other: &str) -> bool {
     let setting = SETTINGS.iter().find(|it| it.0 == name);
-    let safest = setting.and_then(|(.., safest)| safest.of([value, other].into_iter()));
-    safest.is_some_and(|it| it != other)
+    setting.is_some_and(|(.., safest)| safest.prefers(value, other))
 }
 
 /// A setting on which the nodes differ.
@@ -388,68 +639,4 @@ pub fn differences(image: &MetadataImage) -> impl Iterator<Item = Difference<'_>
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_compared_setting_exists_and_the_defaults_of_topics_are_found() {
-        for (name, ..) in SETTINGS {
-            assert!(broker_keys::find(name).is_some(), "{name}");
-            assert!(
-                !name.starts_with("log.") || topic_key(name).is_some(),
-                "{name}"
-            );
-        }
-    }
-
-    /// N2. A broker that joins without the cluster's retention setting, and holds no replica, must
-    /// not make every topic keep records for the default of a week.
-    #[test]
-    fn only_the_holders_of_a_partition_have_a_say_in_its_retention() {
-        use ottla_metadata::image::Condition;
-        use ottla_metadata::node::NodeRecord;
-        use ottla_metadata::record::Record;
-
-        let mut image = MetadataImage::default();
-        for (node, value) in [(1, "10"), (2, "20"), (3, "30")] {
-            let known = NodeRecord {
-                is_broker: false,
-                ..NodeRecord::default()
-            };
-            let values = vec![("log.retention.ms".to_owned(), value.to_owned())];
-            let settings = Condition::Settings { node, values }.into();
-            let value = Some(known);
-            let records = [Record::Node { node, value }, settings];
-            image.apply_records(&records).unwrap();
-        }
-        assert!(Holders::matter(&image));
-        // Node 9 has not declared its default of a week yet.
-        let fixed = crate::StaticConfig::default();
-        let id = |node: &i32| BrokerId::from_wire(*node).unwrap();
-        for (replicas, expected) in [
-            (&[1][..], "10"),
-            (&[1, 2], "20"),
-            (&[3, 1], "30"),
-            (&[1, 9], "604800000"),
-        ] {
-            let replicas: Vec<_> = replicas.iter().map(id).collect();
-            let holders = Holders::of(id(&9), &replicas);
-            let overrides = holders.topic_overrides(&Layers::of_static(&fixed), &image);
-            assert_eq!(overrides["retention.ms"], expected, "{replicas:?}");
-        }
-    }
-
-    #[test]
-    fn the_safest_value_keeps_the_most() {
-        let of = |safest: Safest, values: &[&str]| safest.of(values.iter().copied()).unwrap();
-        assert_eq!(of(Safest::Largest, &["9", "10"]), "10");
-        assert_eq!(of(Safest::Largest, &["-1", "10"]), "-1");
-        assert_eq!(of(Safest::Smallest, &["10", "0"]), "0");
-        assert_eq!(
-            of(Safest::Common, &["compact,delete", "compact"]),
-            "compact"
-        );
-        assert_eq!(of(Safest::Common, &["delete", "compact"]), "");
-        assert_eq!(of(Safest::Off, &["true", "false"]), "false");
-    }
-}
+mod tests;

@@ -3,7 +3,7 @@
 //! In order of precedence, the layers are the topic's override, the broker's dynamic value, the
 //! cluster's dynamic default, the static value from startup, and the built-in default. In each
 //! layer below the topic's, a topic key is looked up under the names of its broker synonyms, in
-//! order.
+//! order. A value that the node has carried over from its last run counts as static.
 //!
 //! A schedule topic has its own defaults for a few keys, and inherits no values for them.
 //!
@@ -180,7 +180,7 @@ impl<'a> Layers<'a> {
         }
         let own = names.clone().filter(|name| *name != MIN_INSYNC_REPLICAS);
         for name in own {
-            answers.extend(self.fixed.text(name).map(|text| Found {
+            answers.extend(self.fixed.text_or_carried(name).map(|text| Found {
                 name: name.to_owned(),
                 text: text.to_owned(),
                 source: ConfigSource::Static,

@@ -8,7 +8,7 @@ use crate::keys::{remote_keys, security_keys};
 use crate::listener::conflict;
 use crate::live::rate;
 use crate::typed::Typed;
-use crate::{ConfigError, Secret};
+use crate::{ConfigError, Layers, Secret, StaticConfig};
 
 /// The key that names the object store.
 pub const REMOTE_STORAGE_URL: &str = remote_keys::REMOTE_STORAGE_URL.name;
@@ -69,10 +69,16 @@ pub struct BackupConfig {
     /// The bytes per second of the background verification. 0 turns it off.
     pub verify_rate: u64,
     pub interval: Duration,
-    /// How long a backup is kept; `None` is for ever.
-    pub retention: Option<Duration>,
     /// Encrypts the secrets in a backup. Without it, they are left out.
     pub passphrase: Option<Secret>,
+}
+
+impl BackupConfig {
+    /// How long this node keeps a backup; `None` is for ever. It is not a field, because the node
+    /// may carry the value over from its last run.
+    pub fn retention(fixed: &StaticConfig) -> Option<Duration> {
+        Typed(Layers::of_static(fixed)).millis_or_never(remote_keys::BACKUP_RETENTION_MS)
+    }
 }
 
 /// The settings for the object store that can change at run time.
@@ -143,7 +149,6 @@ impl RemoteConfig {
                 is_enabled: typed.flag(remote_keys::BACKUP_ENABLE),
                 verify_rate: typed.u64(remote_keys::BACKUP_VERIFY_BYTES_PER_SECOND),
                 interval: typed.millis(remote_keys::BACKUP_INTERVAL_MS),
-                retention: typed.millis_or_never(remote_keys::BACKUP_RETENTION_MS),
                 passphrase: text(remote_keys::BACKUP_PASSPHRASE).map(Secret::from),
             },
         };
@@ -263,7 +268,7 @@ mod tests {
             load("remote.storage.url=file:///a backup.enable=true backup.retention.ms=-1").unwrap();
         assert_eq!(config.remote.url.as_deref(), Some("file:///a"));
         assert_eq!(config.remote.cache_bytes, 1 << 30);
-        assert_eq!(config.remote.backup.retention, None);
+        assert_eq!(BackupConfig::retention(&config.values), None);
         assert_eq!(config.live.remote.upload_rate, None);
         assert_eq!(load("remote.storage.url=").unwrap().remote.url, None);
     }

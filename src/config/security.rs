@@ -116,6 +116,8 @@ pub struct SecurityConfig {
     pub allows_unauthenticated_nodes: bool,
     /// `None` means that every user may do everything.
     pub authorizer: Option<AuthorizerConfig>,
+    /// Whether `authorizer.class.name` is missing or empty, and so is not even `off`.
+    pub omits_authorizer: bool,
     pub administrator: Option<FirstAdministrator>,
     /// The SCRAM users that Bitnami's variables name. A cluster creates them once.
     pub first_users: Vec<(String, Secret)>,
@@ -207,6 +209,9 @@ impl SecurityConfig {
                 .map(PathBuf::from),
             allows_unauthenticated_nodes,
             authorizer: authorizer(&settings),
+            omits_authorizer: settings
+                .value(security_keys::AUTHORIZER_CLASS_NAME)
+                .is_none(),
             administrator: administrator(&settings)?,
             audit: match settings.value(security_keys::AUDIT_LOG).as_deref() {
                 None | Some("off") => None,
@@ -348,7 +353,9 @@ fn https(settings: &Lookup<'_>) -> Result<TlsConfig, ConfigError> {
 }
 
 fn authorizer(settings: &Lookup<'_>) -> Option<AuthorizerConfig> {
-    settings.value(security_keys::AUTHORIZER_CLASS_NAME)?;
+    settings
+        .value(security_keys::AUTHORIZER_CLASS_NAME)
+        .filter(|class| !class.eq_ignore_ascii_case("off"))?;
     let names = settings
         .value(security_keys::SUPER_USERS)
         .unwrap_or_default();

@@ -12,11 +12,12 @@ mod tolerated;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 use crate::keys::broker_keys;
 use crate::keys::key::{ConfigKey, Effect, Kind, ValueError};
 use crate::security::jaas::JvmOptions;
-use crate::{Ineffective, listener, suggest};
+use crate::{Ineffective, Overrides, listener, suggest};
 use tolerated::{is_foreign_key, is_tolerated};
 
 /// Names after `OTTLA_` that are not configuration keys: they belong to the command line.
@@ -151,6 +152,9 @@ pub struct StaticConfig {
     pub(crate) bitnami_users: Option<bitnami::Users>,
     /// Warnings about the variables of Kafka's images.
     pub(crate) remarks: Vec<String>,
+    /// The values that stand in for missing lines (see `agreement`). A node learns them from the
+    /// metadata, after its components have got their copies of the configuration.
+    carried: Arc<OnceLock<Overrides>>,
 }
 
 /// Why a configuration is refused. Each message is one line that says where to look.
@@ -285,6 +289,30 @@ impl StaticConfig {
     /// The text of the configured value of `key`.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.find(key).map(|value| value.text.as_str())
+    }
+
+    /// The configured value of `key`, or else the one that the node has carried over.
+    pub(crate) fn text_or_carried(&self, key: &str) -> Option<&str> {
+        let carried = || Some(self.carried.get()?.get(key)?.as_str());
+        self.text(key).or_else(carried)
+    }
+
+    /// The values that the node has carried over, by key.
+    pub(crate) fn carried(&self) -> impl Iterator<Item = (&str, &str)> {
+        let all = self.carried.get().into_iter().flatten();
+        all.map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    /// Forgets the values that an earlier start has carried over, and detaches this copy from that
+    /// start's copies.
+    pub fn begin_start(&mut self) {
+        self.carried = Arc::default();
+    }
+
+    /// Makes `values` stand in for missing lines, in all copies of this start. Only the first call
+    /// has an effect.
+    pub fn carry(&self, values: Overrides) {
+        self.carried.get_or_init(|| values);
     }
 
     /// Every given value, by key.

@@ -20,10 +20,11 @@ mod time;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use ottla_platform::collect::CollectTree as _;
+use ottla_platform::memory::usable_bytes;
 use ottla_platform::sync::Mutex;
 use ottla_quorum::{Carriers, broker_id, find_raft_peer, send_health_check, split_host_port};
 use ottla_raft::{Metrics, Peer, Raft};
@@ -47,6 +48,11 @@ use messages::{Call, Observations, Report};
 /// The pause of a node that has no other members to check.
 const LONE_TICK: Duration = Duration::from_secs(2);
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// How long a starting node waits for the leader to record its settings. The leader asks for them,
+/// so it never does if it cannot reach the node.
+const DECLARED_WITHIN: Duration = Duration::from_secs(2);
+/// A machine reports slightly different sizes after each boot, which need no new declaration.
+const MEMORY_UNIT: u64 = 1 << 20;
 /// The quorum's disk is reported if each of its last writes took this long.
 const SLOW_WRITE: Duration = Duration::from_millis(500);
 
@@ -60,7 +66,8 @@ pub(crate) struct Checkups {
     /// The id of this incarnation of the cluster.
     cluster_incarnation: Uuid,
     process: Incarnation,
-    settings: Overrides,
+    /// What this node declares, once it has settled its settings.
+    settings: OnceLock<Overrides>,
     links: Mutex<Links>,
     own_location: Mutex<Option<moves::OwnLocation>>,
     claims: Mutex<moves::Claims>,
@@ -85,7 +92,7 @@ impl Checkups {
         let calendar = calendar::Calendar::new(clock::mono(), clock::system());
         clock::believe(calendar.origin(), false);
         Arc::new(Self {
-            settings: agreement::declare(&broker.config),
+            settings: OnceLock::new(),
             broker,
             raft,
             carriers,
@@ -132,6 +139,30 @@ impl Checkups {
             )
             .await;
         }
+    }
+
+    /// Declares this node's settings, and waits briefly until the metadata have them. The next start
+    /// relies on that record, and so does the placement of the first replicas.
+    pub(crate) async fn declare(self: Arc<Self>) {
+        let memory = usable_bytes() / MEMORY_UNIT * MEMORY_UNIT;
+        self.settings
+            .get_or_init(|| agreement::declare(&self.broker.config, Some(memory)));
+        self.diagnosis_due.notify_one();
+        let mut versions = self.broker.metadata.versions();
+        let recorded = async {
+            while self.unrecorded_settings().is_some() && versions.changed().await.is_ok() {}
+        };
+        let _ = tokio::time::timeout(DECLARED_WITHIN, recorded).await;
+    }
+
+    /// This node's settings, if the metadata can hold them and do not have them yet.
+    fn unrecorded_settings(&self) -> Option<&Overrides> {
+        let settings = self.settings.get()?;
+        let image = self.broker.metadata.load();
+        let is_recorded = image
+            .declared_settings()
+            .any(|it| it == (self.broker.id, settings));
+        (!is_recorded && image.supports(Feature::Checkups)).then_some(settings)
     }
 
     fn links(&self) -> MutexGuard<'_, Links> {
@@ -269,14 +300,9 @@ impl Checkups {
     }
 
     fn observations(&self) -> Observations {
-        let image = self.broker.metadata.load();
-        let is_recorded = image
-            .declared_settings()
-            .any(|it| it == (self.broker.id, &self.settings));
         let seen = self.links().observations();
         Observations {
-            settings: (!is_recorded && image.supports(Feature::Checkups))
-                .then(|| self.settings.clone()),
+            settings: self.unrecorded_settings().cloned(),
             synced_in: self.synced_in.lock().map(|it| it.0),
             is_stale: self.broker.contact.is_stale(),
             is_forked: self.raft.is_forked(),

@@ -4,7 +4,7 @@
 //! At startup, the node reads its certificates and secrets and binds its listeners, so that a port
 //! conflict fails before anything is changed. It then serves HTTP, locks and reads the data
 //! directories, and starts the quorum and the controller on their thread. Finally it registers the
-//! broker, starts the data plane, and waits to be unfenced.
+//! broker, settles and declares its settings, starts the data plane, and waits to be unfenced.
 //!
 //! Shutdown reverses this order. The logs are flushed and closed before the clean-shutdown marker
 //! is written.
@@ -63,6 +63,7 @@ mod mistyped;
 mod names;
 mod old_brokers;
 mod old_secrets;
+mod omissions;
 pub(crate) mod permissions;
 mod probe;
 pub(crate) mod quorum;
@@ -130,6 +131,9 @@ pub enum StartError {
     /// The settings contradict what the data directory or the cluster says about this node.
     #[error(transparent)]
     Config(#[from] Box<crate::config::ConfigError>),
+    /// The node would stop enforcing ACLs only because a line is missing.
+    #[error(transparent)]
+    Authorizer(#[from] crate::config::agreement::MissingAuthorizer),
     /// A listener's threads could not be started.
     #[error(transparent)]
     Listen(#[from] crate::net::StartError),
@@ -442,7 +446,8 @@ impl Node {
         endings: Receiver<Ending>,
     ) -> Result<Self, StartError> {
         clock::distrust();
-        let config = identity::complete_config(config, &*disks.storage, &stop_channel)?;
+        let mut config = identity::complete_config(config, &*disks.storage, &stop_channel)?;
+        config.values.begin_start();
         let publisher = Publisher::default();
         let counters = Arc::<Counters>::default();
         let security = Security::start(&config, &publisher, &counters.problems)?;
@@ -492,6 +497,7 @@ impl Node {
                 .map(|dir| dir.segment_files())
                 .collect(),
         );
+        let has_new_disk = directories.metadata_dir().cluster_id().is_none();
         let is_replaced =
             || identity::has_replaced_disk(&config, &directories, &security, &stop_channel);
         if let Err(error) = ottla_tiering::check_new_url(&config, &*disks.storage, is_replaced) {
@@ -557,7 +563,7 @@ impl Node {
         let checkups = quorum.start_checkups(broker.clone(), registration.command.incarnation);
         quorum.serve_broker_calls(
             BrokerCallService::new(controller_access.service, broker.clone())
-                .with_checkups(checkups),
+                .with_checkups(checkups.clone()),
         );
         let lifecycle =
             start_controller_clients(&broker, &quorum, registration, proposed, stop_channel);
@@ -572,7 +578,11 @@ impl Node {
                 quorum.watch_admission_status(),
             )),
         };
-        if let Err(error) = registered.and_then(|()| quorum.block_on_unless_stopped(replaced)) {
+        let settled = registered
+            .and_then(|()| quorum.block_on_unless_stopped(replaced))
+            .and_then(|()| omissions::settle(&broker, has_new_disk))
+            .and_then(|()| quorum.block_on_unless_stopped(checkups.declare()));
+        if let Err(error) = settled {
             return Err(abort_start(quorum, directories, error));
         }
         let image = broker.metadata.image();

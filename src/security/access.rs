@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ottla_config::SecurityConfig;
+use ottla_config::agreement::Start;
 use ottla_config::security::{AuthorizerConfig, acl_groups};
+use ottla_config::{NodeConfig, SecurityConfig};
 use ottla_metadata::acl::Operation;
 use ottla_metadata::feature::Feature;
 use ottla_metadata::{ImageVersion, MetadataImage, Publisher};
@@ -83,6 +84,8 @@ struct Eavesdroppers {
 #[derive(Debug)]
 pub struct Access {
     config: Option<AuthorizerConfig>,
+    /// The node's configuration, if it says nothing about an authorizer.
+    without_authorizer: Option<Box<NodeConfig>>,
     /// Nodes prove the cluster's secret, so nobody else is a follower.
     knows_nodes: bool,
     has_provider: bool,
@@ -96,12 +99,22 @@ impl Access {
     pub(crate) fn new(config: &SecurityConfig, metadata: Publisher) -> Self {
         Self {
             config: config.authorizer.clone(),
+            without_authorizer: None,
             knows_nodes: config.secret_file.is_some() && !config.allows_unauthenticated_nodes,
             has_provider: config.provider.is_some(),
             metadata,
             denials: Mutex::default(),
             eavesdroppers: Mutex::default(),
             is_loaded: AtomicBool::new(false),
+        }
+    }
+
+    /// Like [`Self::new`], for the requests that `node` serves.
+    pub(crate) fn of_node(node: &NodeConfig, metadata: Publisher) -> Self {
+        let omits_authorizer = node.security.omits_authorizer;
+        Self {
+            without_authorizer: omits_authorizer.then(|| Box::new(node.clone())),
+            ..Self::new(&node.security, metadata)
         }
     }
 
@@ -120,14 +133,22 @@ impl Access {
 
     /// Whether the caller has to wait until the node has caught up with the cluster's ACLs. Until
     /// then only super users are served, as in Kafka. Client listeners open later, so this concerns
-    /// only HTTP and the quorum's listener.
+    /// only HTTP and the quorum's listener. A node that will exit for the lack of an authorizer
+    /// serves nobody.
     pub fn is_too_early_for(&self, principal: &str) -> bool {
-        let config = self
-            .config
-            .as_ref()
-            .filter(|_| !self.is_loaded.load(Ordering::Acquire));
-        config.is_some_and(|config| {
-            let image = self.metadata.load();
+        if self.is_loaded.load(Ordering::Acquire) {
+            return false;
+        }
+        let image = self.metadata.load();
+        if let Some(config) = &self.without_authorizer {
+            let start = Start {
+                config,
+                image: &image,
+                has_new_disk: false,
+            };
+            return start.check_authorizer().is_err();
+        }
+        self.config.as_ref().is_some_and(|config| {
             let administrator = image.users().administrator();
             !config.super_users.contains(principal)
                 && administrator.is_none_or(|name| principal::user_name(principal) != Some(name))

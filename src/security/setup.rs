@@ -126,7 +126,7 @@ impl Security {
             http,
             to_quorum,
             to_brokers,
-            access: Access::new(config, metadata.clone()),
+            access: Access::of_node(node, metadata.clone()),
             audit: audit
                 .map(|it| AuditLog::open(it, problems.reporter()))
                 .transpose()?,

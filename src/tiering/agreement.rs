@@ -2,6 +2,7 @@
 //! otherwise show only after a failover, or when a backup cannot be decrypted.
 
 use ottla_broker::duty::broker_in_charge;
+use ottla_config::BackupConfig;
 use ottla_remote::{Error, Result};
 
 use super::steps::{Step, parsed};
@@ -27,7 +28,7 @@ pub(super) async fn settings(agent: &Agent) -> Result<Vec<(String, String)>> {
         ("backup.interval.ms", &config.interval.as_millis()),
         (
             "backup.retention.ms",
-            &config.retention.map(|it| it.as_millis()),
+            &BackupConfig::retention(&agent.broker.config.values).map(|it| it.as_millis()),
         ),
         ("backup.passphrase", fingerprint),
     ];

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ottla_broker::duty::broker_in_charge;
 use ottla_client::remote::{BackupInfo, BackupStatus, BrokerStatus, RemoteStatus, StoredBackup};
+use ottla_config::BackupConfig;
 use ottla_metadata::BrokerId;
 use ottla_metadata::feature::Feature;
 use ottla_metadata::remote::BackupRef;
@@ -82,7 +83,7 @@ pub(super) fn of_broker(agent: &Agent) -> RemoteStatus {
         backup: BackupStatus {
             enabled: config.backup.is_enabled,
             interval_ms: millis(config.backup.interval),
-            retention_ms: config.backup.retention.map(millis),
+            retention_ms: BackupConfig::retention(&agent.broker.config.values).map(millis),
             count: remote.backups().count() as u64,
             oldest: remote.backups().next().map(info),
             newest: remote.backups().last().map(info),

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_client::remote::{BackupInfo, DeletedOffsets, StoredBackup, SweepReport};
-use ottla_config::agreement;
 use ottla_config::keys::broker_keys;
+use ottla_config::{BackupConfig, agreement};
 use ottla_metadata::remote::{RemoteChange, RemoteStore};
 use ottla_platform::collect::CollectTree as _;
 use ottla_remote::catalog::{self, Expiry, Retention};
@@ -240,7 +240,7 @@ pub(super) fn retention(agent: &Agent) -> Retention {
     let longest = agreement::duration(&broker.config_layers(&image, None), &image, RETENTION);
     Retention {
         now_ms: clock::agree(now, clock::wall()).then(|| now.as_millis()),
-        setting_ms: own.retention.map(status::millis),
+        setting_ms: BackupConfig::retention(&broker.config.values).map(status::millis),
         from_ms: broker.clock_jumps.borrow().rewind(now, longest).as_millis(),
         keeps_newest: own.is_enabled
             || agreement::values(&image, broker_keys::BACKUP_ENABLE.name)

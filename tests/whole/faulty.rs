@@ -5,6 +5,7 @@ mod clocks;
 mod hangs;
 mod identity;
 mod logs;
+mod omissions;
 mod ports;
 mod settings;
 mod slowness;
@@ -26,7 +27,7 @@ impl Lab {
         self.commands[at(id)] = self.commands[at(id)].clone().arguments(flags);
     }
 
-    /// Begins to move the partition to these brokers, whatever their settings are.
+    /// Begins to move the partition to these brokers, also if some of them are down.
     pub(crate) fn assign(&self, replicas: &[i32]) {
         let partition = json!({"topic": "t", "partition": 0, "replicas": replicas});
         let plan = json!({"version": 1, "partitions": [partition]});

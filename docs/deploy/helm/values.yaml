@@ -79,6 +79,7 @@ auth:
   # A Secret in which each key is the name of a user, and its value is the user's password.
   usersSecretName: ""
   # Whether users other than admin may do only what ACLs allow. This applies only if SCRAM is on.
+  # With false, the nodes get authorizer.class.name=off, which release 0.1.8 reads as on.
   acls: true
 
 # The company's login; see docs/company-login.md. The Secret of auth.secretName also needs the key oidc-client-secret.

@@ -166,7 +166,7 @@ impl World<'_> {
         if self.plan.shape.misconfigured.is_some() {
             self.counts.add("node with settings that delete everything");
             for node in 0..self.nodes.len() {
-                let settings = agreement::declare(self.config_of(node));
+                let settings = agreement::declare(self.config_of(node), None);
                 self.ask_controller(Command::Checkup(Checkup::Settings(broker(node), settings)));
             }
         }

@@ -208,7 +208,7 @@ impl World<'_> {
             if is_missing && (node == 0 || self.rng.chance(20)) {
                 missing.push(Checkup::Settings(
                     id,
-                    agreement::declare(self.config_of(node)),
+                    agreement::declare(self.config_of(node), None),
                 ));
             }
         }

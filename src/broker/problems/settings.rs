@@ -3,7 +3,7 @@
 
 use ottla_config::keys::{broker_keys, topic_keys};
 use ottla_config::layers::MIN_INSYNC_REPLICAS;
-use ottla_config::{LiveConfig, NodeConfig, Overrides, Tiering, TopicConfig};
+use ottla_config::{LiveConfig, NodeConfig, Overrides, Tiering, TopicConfig, agreement};
 use ottla_metadata::MetadataImage;
 use ottla_platform::shell::command_for;
 use ottla_security::access::{is_enforced, obstacle_to_administrator};
@@ -31,7 +31,7 @@ pub(crate) fn node_setting_problems(broker: &Broker, image: &MetadataImage) -> V
         found.push(Problem::new(Code::SettingUnsafe, message).with_cure(cure));
     }
     if TopicConfig::resolve(&broker.config_layers(image, None)).acknowledges_before_flush() {
-        let cure = "run `ottla broker config set flush.on.ack=true`, or remove the setting";
+        let cure = "run `ottla broker config set flush.on.ack=true`, or give the setting its default of 9223372036854775807";
         let key = broker_keys::LOG_FLUSH_INTERVAL_MESSAGES.name;
         found.push(unsafe_setting_problem(
             key,
@@ -40,6 +40,18 @@ pub(crate) fn node_setting_problems(broker: &Broker, image: &MetadataImage) -> V
         ));
     }
     found
+}
+
+/// Reports each value that stands in for a missing line of this node's configuration.
+pub(crate) fn missing_line_problems(broker: &Broker, image: &MetadataImage) -> Vec<Problem> {
+    let layers = broker.config_layers(image, None);
+    let problems = agreement::carried(&layers).map(|it| {
+        Problem::new(Code::SettingsDiffer, it.message(broker.id))
+            .with_cure(it.cure())
+            .affecting("setting", [it.name])
+            .affecting("node", [broker.id])
+    });
+    problems.collect()
 }
 
 /// Checks the cluster-wide dynamic defaults, and the settings of the topics for which `is_visible`

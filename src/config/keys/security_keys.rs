@@ -68,7 +68,8 @@ keys! {
     pub(crate) AUDIT_LOG = key("audit.log", Kind::String).default("off")
         .doc("Where administrative requests are recorded as JSON lines: off, journal (standard error) or a file.");
     pub(crate) AUTHORIZER_CLASS_NAME = key("authorizer.class.name", Kind::String).default("")
-        .doc("Turns ACLs on: name Kafka's StandardAuthorizer, or write `on`. Other Java classes are refused.");
+        .doc("Turns ACLs on: name Kafka's StandardAuthorizer, or write `on`. Other Java classes are refused. A node that \
+              has had an authorizer, or a new broker among others that have one, starts without it only with the value `off`.");
     pub(crate) CLUSTER_ALLOW_UNAUTHENTICATED_NODES = key("cluster.allow.unauthenticated.nodes", Kind::Boolean).default("false")
         .doc("Allows connections between nodes with or without TLS and the cluster secret. Set it only while you add security to \
               a running cluster.");

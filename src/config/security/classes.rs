@@ -141,8 +141,8 @@ pub(crate) fn check(settings: &Lookup<'_>, plugins: &[Plugin]) -> Result<(), Con
     plugins.iter().try_for_each(|plugin| plugin.check(settings))
 }
 
-/// Checks `authorizer.class.name`. A value that is not a class name, such as `on`, simply enables
-/// ACLs.
+/// Checks `authorizer.class.name`. A value that is not a class name, such as `on` or `off`, needs
+/// no check.
 pub(super) fn check_authorizer(settings: &Lookup<'_>) -> Result<(), ConfigError> {
     let class = settings.value(AUTHORIZER.key).unwrap_or_default();
     let providers = settings

@@ -57,6 +57,7 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
         let Some(own) = own.filter(|it| !it.peers.is_empty()) else {
             leadership = Leadership::default();
             reporter.replace(Vec::new());
+            declare_alone(&checkups).await;
             continue;
         };
         let metrics = checkups.raft.metrics();
@@ -88,6 +89,16 @@ pub(super) async fn run(checkups: Arc<Checkups>) {
         reporter.replace(leadership.problems(now, &picture, &image, &slow));
         pause_end = Instant::now()
             + PAUSE_PER_NODE * u32::try_from(picture.observations.len()).unwrap_or(1);
+    }
+}
+
+/// A node without other members has nobody to diagnose, but its next start needs its settings.
+async fn declare_alone(checkups: &Checkups) {
+    if let Some(settings) = checkups.unrecorded_settings().filter(|_| checkups.leads()) {
+        let checkup = Checkup::Settings(checkups.broker.id, settings.clone());
+        let controller = &checkups.broker.admin.controller;
+        // After a failure, the next tick sends it again.
+        drop(controller.submit(Command::Checkup(checkup)).await);
     }
 }
 

@@ -224,7 +224,8 @@ codes! {
         /// the dynamic settings.
         SettingUnsafe "setting-unsafe"
             "correct the node's configuration and restart it; `ottla node config` shows where each setting comes from";
-        /// The nodes have different values for a setting that should agree.
+        /// The nodes have different values for a setting that should agree. Or a node's configuration
+        /// lacks a line, and the node goes on with the earlier value.
         SettingsDiffer "settings-differ"
             "give all nodes the same value and restart those that you changed; `ottla node config` shows where each setting comes from";
         /// A node's clock has jumped or disagrees with the others, so it deletes only what has

@@ -10,7 +10,7 @@ use crate::lab::problems::Health as _;
 use crate::lab::records::partition_counts;
 use crate::lab::secured::AUTHORIZER;
 use crate::lab::{Lab, free_address, named, until};
-use crate::repair::create;
+use crate::repair::{create, create_named};
 
 /// N2.
 #[test]
@@ -63,8 +63,12 @@ fn a_node_has_a_say_in_retention_only_while_it_holds_a_replica() {
     lab.stop(3);
     lab.until_written(1);
     assert_eq!(lab.retained(1), 1);
-    lab.assign(&[1, 2]);
-    lab.until_empty();
+    create_named(&lab, "elsewhere", &[1, 2], &[]);
+    lab.run("produce elsewhere", "value\n");
+    until("retention deletes the record", || {
+        let left = lab.run("consume elsewhere --from-beginning --exit", "");
+        left.is_empty()
+    });
 }
 
 /// A1. A user without any ACL deleted a topic through a broker that had the authorizer.
@@ -166,6 +170,7 @@ fn a_default_of_compaction_needs_keys_even_while_a_node_lacks_it() {
     for id in [1, 2] {
         lab.add_flags(id, &["-c", "log.cleanup.policy=compact"]);
     }
+    lab.add_flags(3, &["-c", "log.cleanup.policy=delete"]);
     lab.start_all();
     lab.until_problem("settings-differ", "node:3");
     create(&lab, &[1], &[]);

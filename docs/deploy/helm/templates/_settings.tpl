@@ -36,6 +36,9 @@
     {{- $_ := set $own "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" }}
   {{- end }}
 {{- end }}
+{{- if not (or .Values.auth.acls (hasKey (.Values.config | default dict) "authorizer.class.name")) }}
+  {{- $_ := set $own "authorizer.class.name" "off" }}
+{{- end }}
 {{- $reserved := list "node.id" "broker.id" "broker.rack" "process.roles" "listeners" "advertised.listeners" "inter.broker.listener.name"
   "log.dir" "metadata.log.dir" "admin.user" "controller.quorum.voters" "controller.quorum.bootstrap.servers" "controller.quorum.join"
   "controller.quorum.listen" "controller.quorum.advertise" }}
