@@ -214,6 +214,13 @@ impl Flaw {
     /// What the operator can change.
     pub fn cure(self, broker: BrokerId) -> String {
         let setting = self.setting().unwrap_or_default();
+        let on_broker = |needed| {
+            format!(
+                "set {setting}={} on broker {broker} and restart it, and remove any other value that `ottla broker config \
+                 list --id {broker}` shows; if its value is the right one, give that to the others instead",
+                shown(needed)
+            )
+        };
         match self {
             Self::Undeclared => {
                 format!(
@@ -222,14 +229,19 @@ impl Flaw {
             }
             Self::NoRack => format!("restart broker {broker} with --rack or {setting}"),
             Self::NoStore => format!("give broker {broker} the others' {setting}, and restart it"),
-            Self::KeepsLess { limit, .. } if limit.policy_item().is_some() => {
-                format!("give all brokers the same {setting}, and restart those that you changed")
-            }
-            Self::RefusesBatches { needed, .. } | Self::KeepsLess { needed, .. } => format!(
-                "set {setting}={} on broker {broker} and restart it, and remove any other value that `ottla broker config \
-                 list --id {broker}` shows; if its value is the right one, give that to the others instead",
-                shown(needed)
+            Self::KeepsLess { limit, .. } if limit.policy_item().is_some() => format!(
+                "set {} on the topic with `ottla topic alter`, or give all brokers the same {setting} with \
+                 `ottla broker config set`",
+                limit.topic_key().key.name
             ),
+            Self::KeepsLess { limit, needed, .. } => format!(
+                "set {}={} on the topic with `ottla topic alter`, or choose {setting} for all brokers with \
+                 `ottla broker config set`. Or {}",
+                limit.topic_key().key.name,
+                shown(needed),
+                on_broker(needed)
+            ),
+            Self::RefusesBatches { needed, .. } => on_broker(needed),
         }
     }
 }
@@ -250,19 +262,42 @@ impl<'a> Inspection<'a> {
     pub fn flaws_of_move(self, old: &[BrokerId], new: &[BrokerId]) -> BTreeSet<(Flaw, BrokerId)> {
         let added = || new.iter().copied().filter(|id| !old.contains(id));
         let own = added().flat_map(|id| self.own_flaws(id, old).map(move |it| (it, id)));
-        // All of the new replicas keep less. The one that comes closest has the value that applies.
-        let shortfalls = self.shortfalls(old, new).filter_map(|flaw| {
-            let mut brokers = added().chain(new.iter().copied());
-            let has_flaw = |id: &BrokerId| self.shortfalls(old, &[*id]).any(|it| it == flaw);
-            Some((flaw, brokers.find(has_flaw)?))
-        });
+        let shortfalls = self.shortfalls(old, new);
+        let shortfalls = shortfalls.filter_map(|it| Some((it, self.broker_with(it, old, new)?)));
         own.chain(shortfalls).collect()
+    }
+
+    /// The broker to name for a shortfall. All of the new replicas keep less, and the one that comes
+    /// closest has the value that applies.
+    fn broker_with(self, flaw: Flaw, old: &[BrokerId], new: &[BrokerId]) -> Option<BrokerId> {
+        let lacks_flaw = |id| self.shortfalls(old, &[id]).all(|it| it != flaw);
+        let brokers = new.iter().copied();
+        brokers.min_by_key(|id| (lacks_flaw(*id), old.contains(id)))
     }
 
     /// The worst flaw through which such a move would lose records.
     pub(crate) fn loss(self, old: &[BrokerId], new: &[BrokerId]) -> Option<(Flaw, BrokerId)> {
         let worst = self.flaws_of_move(old, new).pop_last();
         worst.filter(|(flaw, _)| flaw.loses_records())
+    }
+
+    /// The flaw through which such a move would shorten what the partition keeps. A broker that has
+    /// not declared its settings may keep nothing, so the others must keep enough without it.
+    pub fn shortening(self, old: &[BrokerId], new: &[BrokerId]) -> Option<(Flaw, BrokerId)> {
+        let (undeclared, declared): (Vec<_>, Vec<_>) =
+            new.iter().partition(|id| self.terms(**id).is_undeclared);
+        let flaw = self.shortfalls(old, &declared).max()?;
+        Some(match undeclared.first() {
+            Some(id) => (Flaw::Undeclared, *id),
+            None => (flaw, self.broker_with(flaw, old, new)?),
+        })
+    }
+
+    /// The brokers that would keep less than the brokers `holders` do together.
+    pub fn keeping_less(self, holders: &[BrokerId]) -> Vec<BrokerId> {
+        let brokers = self.places.keys().copied();
+        let keeps_less = |id: &BrokerId| self.shortfalls(holders, &[*id]).next().is_some();
+        brokers.filter(keeps_less).collect()
     }
 
     /// The flaws that `broker` has whichever replicas stay beside it. `present` are the partition's

@@ -144,6 +144,28 @@ pub struct Draft {
     pub held: BTreeMap<usize, Hindrance>,
 }
 
+impl Draft {
+    /// Holds back the moves that could delete records or make them unreadable. The arguments are
+    /// those of [`draft`].
+    pub fn hold_back_losses(&mut self, places: &BTreeMap<BrokerId, Place>, partitions: &[Movable]) {
+        if !Terms::differ(places.values().map(|it| it.terms)) {
+            return;
+        }
+        self.moves.retain(|one| {
+            let loss = partitions.get(one.partition).and_then(|partition| {
+                let needs = &partition.needs;
+                let inspection = flaws::Inspection { places, needs };
+                let old = partition.origin.as_ref().unwrap_or(&partition.replicas);
+                let shortening = inspection.shortening(old, &one.replicas);
+                shortening.or_else(|| inspection.loss(old, &one.replicas))
+            });
+            let hindrance = loss.map(|(flaw, id)| (one.partition, Hindrance::Flawed(id, flaw)));
+            self.held.extend(hindrance);
+            loss.is_none()
+        });
+    }
+}
+
 /// The moves of [`draft`], if there are enough brokers for every partition.
 ///
 /// # Errors

@@ -32,6 +32,7 @@ mod producer_ids;
 mod reassignments;
 pub(crate) mod recovery;
 mod remote;
+mod retention;
 mod schedules;
 mod schemas;
 mod security;

@@ -243,11 +243,7 @@ fn held_decommissions(situation: &Situation<'_>) -> Vec<Problem> {
                     ),
                 )
             }
-            Hindrance::Flawed(id, flaw) => (
-                flaw.reason(id),
-                flaw.cure(id)
-                    + "; to accept the loss, move them with `ottla reassign apply --force`",
-            ),
+            Hindrance::Flawed(id, flaw) => (flaw.reason(id), flaw.cure(id)),
             Hindrance::NoSpace => (
                 "no other broker has the space for them".to_owned(),
                 "free some space, or add a broker".to_owned(),

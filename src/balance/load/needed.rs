@@ -122,18 +122,11 @@ impl Loads<'_> {
         })
     }
 
-    /// Fails if a move that is under way loses no records, and would do so with another broker for a
-    /// target that is stuck. Nobody can have forced that loss, unless that target is decommissioned.
+    /// Fails if a move that is under way would lose records with another broker for a target that is
+    /// stuck. The move may still finish with that target.
     fn check_other_target(&self, position: usize, partition: &Movable) -> Result<(), Hindrance> {
-        let is_leaving = |id| {
-            self.places
-                .get(id)
-                .is_some_and(|it| it.room == Room::Leaving)
-        };
         let mut replicas = partition.replicas.iter();
-        let is_stuck = partition.origin.is_some()
-            && replicas.any(|id| self.is_unusable(position, *id) && !is_leaving(id));
-        if !is_stuck || self.loss(position, &partition.replicas).is_some() {
+        if partition.origin.is_none() || !replicas.any(|id| self.is_unusable(position, *id)) {
             return Ok(());
         }
         let loss = self.loss(position, self.replicas_of(position));

@@ -1,4 +1,4 @@
-//! Decides what speaks against giving a replica to a broker. Every kind of move asks this rule.
+//! Decides what speaks against giving a replica to a broker, for each move that the planner drafts.
 //!
 //! | The broker | Balancing | Healing | A needed move |
 //! |---|---|---|---|
@@ -10,9 +10,8 @@
 //! | keeps less than the old replicas, together with those that stay | never | never | last |
 //! | refuses batches that the present replicas accept | never | prefers another | prefers another |
 //!
-//! A command refuses a needed move that [loses records](Flaw::loses_records), unless it is forced. The
-//! controller cannot tell whether it was, except where it changes the target of a move without such a
-//! loss.
+//! A draft may have a needed move that [loses records](Flaw::loses_records), so that a command can
+//! show it with its flaw. The controller starts no such move by itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 

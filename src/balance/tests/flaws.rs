@@ -192,8 +192,8 @@ fn another_target_is_compared_with_the_replicas_before_the_move() {
 
 /// Regression: the target of a decommission died, and the next one deleted the records.
 #[test]
-fn a_needed_move_gets_a_target_that_loses_records_only_if_it_had_one() {
-    for (odd, expected) in [("3", "2:log.retention.ms-of-3"), ("23", "3")] {
+fn a_stuck_move_gets_no_other_target_that_loses_records() {
+    for (odd, expected) in [("3", "2:log.retention.ms-of-3"), ("2", "3")] {
         let places = cluster("-< -! -", odd, WEEK);
         let partitions = [Movable {
             origin: Some(ids(&[1])),
@@ -205,14 +205,16 @@ fn a_needed_move_gets_a_target_that_loses_records_only_if_it_had_one() {
     }
 }
 
-/// The command has refused this decommission unless it was forced.
+/// A command shows this move with its flaw, and the controller does not start it.
 #[test]
-fn a_decommission_changes_a_move_that_would_keep_a_replica_on_its_broker() {
+fn a_needed_move_that_loses_records_is_drafted_and_can_be_held_back() {
     let places = cluster("-< - -", "23", WEEK);
     let partitions = [Movable {
         origin: Some(ids(&[1, 2])),
         ..placed(&places, "13")
     }];
-    let draft = draft(&places, &partitions, Extent::Needed, usize::MAX);
+    let mut draft = draft(&places, &partitions, Extent::Needed, usize::MAX);
     assert_eq!(outcome(&partitions, &draft), "23");
+    draft.hold_back_losses(&places, &partitions);
+    assert_eq!(outcome(&partitions, &draft), "13:log.retention.ms-of-3");
 }

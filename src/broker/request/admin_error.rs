@@ -107,7 +107,9 @@ impl ToErrorCode for ReassignError {
             Self::UnknownPartition { .. } => ErrorCode::UnknownTopicOrPartition,
             Self::Duplicate { .. } => ErrorCode::InvalidRequest,
             Self::NotReassigning => ErrorCode::NoReassignmentInProgress,
-            Self::Assignment(_) | Self::Unclean { .. } => ErrorCode::InvalidReplicaAssignment,
+            Self::Assignment(_) | Self::KeepsLess { .. } | Self::Unclean { .. } => {
+                ErrorCode::InvalidReplicaAssignment
+            }
             Self::OtherFactor { .. } => ErrorCode::InvalidReplicationFactor,
             Self::Level { .. } => ErrorCode::UnsupportedVersion,
             Self::TooLarge(_) => ErrorCode::PolicyViolation,

@@ -32,8 +32,8 @@ pub(crate) struct Options {
     /// Wait until the broker has left; the reassignments continue if you interrupt the command
     #[arg(long)]
     wait: bool,
-    /// Start even if the other brokers' settings would lose records, or they appear to have too
-    /// little disk space; replicas that fit nowhere wait for space
+    /// Start even if the other brokers appear to have too little disk space; replicas that fit
+    /// nowhere wait for space
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -20,7 +20,7 @@ use super::plan_file::{PlanFile, Target};
 use super::polling::Polling;
 use super::release::{Finished, is_any_throttled, release};
 use super::status::Status;
-use super::{auto, check, directories, drops, flaws, throttle, verify, weakening};
+use super::{auto, check, directories, drops, throttle, verify, weakening};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -49,8 +49,8 @@ pub(crate) struct Moving {
     #[arg(long)]
     pub(super) wait: bool,
     /// Proceed even if a target broker is fenced or has too little disk space, or if a partition
-    /// would have fewer replicas than min.insync.replicas, leave a rack that is down, or lose
-    /// records through the settings of its new brokers
+    /// would have fewer replicas than min.insync.replicas, leave a rack that is down, or go to a
+    /// broker that cannot read its tiered records
     #[arg(long)]
     pub(crate) force: bool,
     /// Whether the command is about to change `min.insync.replicas`, so that the present value is
@@ -125,9 +125,6 @@ impl Moving {
     pub(super) fn check(&self, layout: &Layout, targets: &[Target]) -> Refusals {
         for warning in weakening::of_moves(layout, targets) {
             say(&format!("warning: {warning}"));
-        }
-        if self.force {
-            flaws::warn_of(flaws::losses(layout, targets));
         }
         let refusals = check::obstacles(layout, targets)
             .into_iter()

@@ -17,7 +17,7 @@ use super::layout::{Layout, Located};
 use super::outcomes::Outcomes;
 use super::plan_file::{PlanFile, Target};
 use super::release::release_plan;
-use super::{auto, directories, flaws, moves, retarget, weakening};
+use super::{auto, directories, moves, retarget, weakening};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Options {
@@ -64,7 +64,6 @@ pub(super) async fn run(options: Options) -> Result<()> {
     };
     let mut cancelled: BTreeSet<_> = local.map(|(name, ..)| name).collect_tree();
     let retargeted = retarget::targets(&layout, is_meant)?;
-    flaws::warn_of(flaws::losses(&layout, &retargeted));
     for warning in weakening::of_moves(&layout, &retargeted) {
         say(&format!("warning: {warning}"));
     }

@@ -59,7 +59,7 @@ impl Obstacle {
             Self::Fenced(_)
                 | Self::Full { .. }
                 | Self::BelowMinimum { .. }
-                | Self::LosesRecords(..)
+                | Self::LosesRecords(Flaw::NoStore, _)
         )
     }
 

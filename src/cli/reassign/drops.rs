@@ -1,6 +1,7 @@
-//! What a plan destroys: the copies that it does not replace, and records that its brokers do not
-//! keep. Pure.
+//! What a plan destroys: the copies that it does not replace, and tiered records that its brokers
+//! cannot read. Pure.
 
+use ottla_balance::Flaw;
 use ottla_cli_base::consequences::{Consequence, Loss};
 use ottla_cli_base::output::counted;
 use ottla_telemetry::listing::listed;
@@ -9,7 +10,7 @@ use super::flaws;
 use super::layout::Layout;
 use super::plan_file::Target;
 
-/// A plan that loses records is refused, unless it `is_forced`.
+/// A plan that makes tiered records unreadable is refused, unless it `is_forced`.
 pub(super) fn consequences(
     layout: &Layout,
     targets: &[Target],
@@ -20,6 +21,7 @@ pub(super) fn consequences(
         all.extend(
             flaws::losses(layout, targets)
                 .into_iter()
+                .filter(|(flaw, _)| *flaw == Flaw::NoStore)
                 .map(|(flaw, id)| {
                     let message = format!(
                         "an unknown number of records can be lost, because {}",

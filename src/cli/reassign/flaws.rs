@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Result;
 use ottla_balance::flaws::Inspection;
 use ottla_balance::{Flaw, Needs, Place, Terms, flaws_against_balancing};
-use ottla_cli_base::{configs, facts, say};
+use ottla_cli_base::{configs, facts};
 use ottla_client::Client;
 use ottla_metadata::BrokerId;
 use ottla_platform::collect::CollectTree as _;
@@ -107,12 +107,6 @@ pub(super) fn losses(layout: &Layout, targets: &[Target]) -> BTreeSet<(Flaw, Bro
     flaws
         .filter(|(flaw, _)| flaw.loses_records())
         .collect_tree()
-}
-
-pub(super) fn warn_of(losses: BTreeSet<(Flaw, BrokerId)>) {
-    for (flaw, id) in losses {
-        say(&format!("warning: {}: {}", flaw.reason(id), flaw.cure(id)));
-    }
 }
 
 /// One warning for each flaw that does not stop a move.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ottla_balance::Flaw;
 use ottla_metadata::feature::{Feature, LevelTooLow};
-use ottla_metadata::{PartitionIndex, TopicId};
+use ottla_metadata::{BrokerId, PartitionIndex, TopicId};
 
 use super::{AssignmentError, OperationTooLarge};
 
@@ -64,6 +65,22 @@ pub enum ReassignError {
         from: usize,
         /// The requested replication factor.
         to: usize,
+    },
+    /// The target replicas would keep fewer records than the present ones.
+    #[error(
+        "The move of {topic}-{partition} could delete records, because {}: {}.",
+        flaw.reason(*broker),
+        flaw.cure(*broker)
+    )]
+    KeepsLess {
+        /// The topic's name.
+        topic: String,
+        /// The partition.
+        partition: i32,
+        /// The setting that is the cause.
+        flaw: Flaw,
+        /// The broker that has this setting.
+        broker: BrokerId,
     },
     /// Cancelling the reassignment could lose records, or leave the partition without a leader.
     #[error(

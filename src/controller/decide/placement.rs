@@ -12,6 +12,7 @@
 //! - A broker whose directories are all in `cordoned.log.dirs` gets no replica. A broker with full
 //!   disks gets a replica only if there are too few other brokers or racks.
 //! - A partition uses every rack with free disk space before it uses any rack twice.
+//! - A broker can be avoided, but only while that costs no replica, no running replica and no rack.
 
 use std::collections::BTreeMap;
 
@@ -57,7 +58,7 @@ struct Candidate {
     has_led: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Rack {
     /// The brokers that may lead.
     unfenced: Vec<Candidate>,
@@ -83,6 +84,28 @@ impl Rack {
             })?;
         follower.replicas += 1;
         Some(follower.id)
+    }
+}
+
+/// How many brokers and racks one partition can use.
+#[derive(PartialEq, Eq)]
+struct Spread {
+    brokers: usize,
+    unfenced_brokers: usize,
+    racks: usize,
+    unfenced_racks: usize,
+}
+
+impl Spread {
+    fn of(racks: &[Rack], replication_factor: usize) -> Self {
+        let count =
+            |of: fn(&Rack) -> usize| racks.iter().map(of).sum::<usize>().min(replication_factor);
+        Self {
+            brokers: count(|rack| rack.unfenced.len() + rack.fenced.len()),
+            unfenced_brokers: count(|rack| rack.unfenced.len()),
+            racks: count(|_| 1),
+            unfenced_racks: count(|rack| usize::from(!rack.unfenced.is_empty())),
+        }
     }
 }
 
@@ -185,6 +208,31 @@ impl ReplicaPlacer {
             + self.full.brokers.len()
             + self.full_racks.brokers.len()
             + self.cordoned_count
+    }
+
+    /// Gives no replicas to as many of `brokers` as partitions with `replication_factor` replicas
+    /// can do without.
+    pub(super) fn avoid(
+        &mut self,
+        mut brokers: Vec<BrokerId>,
+        replication_factor: usize,
+        draw: &mut Draw,
+    ) {
+        // If some of them are needed, each topic gets other ones.
+        draw.shuffle(&mut brokers);
+        for id in brokers {
+            let mut racks = self.racks.clone();
+            for rack in &mut racks {
+                rack.unfenced.retain(|it| it.id != id);
+                rack.fenced.retain(|it| it.id != id);
+            }
+            racks.retain(|rack| !rack.unfenced.is_empty() || !rack.fenced.is_empty());
+            if Spread::of(&racks, replication_factor) == Spread::of(&self.racks, replication_factor)
+            {
+                self.racks = racks;
+            }
+        }
+        self.unfenced_count = self.racks.iter().map(|rack| rack.unfenced.len()).sum();
     }
 
     fn count_brokers_in_racks(&self) -> usize {

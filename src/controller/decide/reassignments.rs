@@ -4,16 +4,21 @@
 //! the partition checks whether the target replicas are in sync, and if so completes the
 //! reassignment. No background task is needed.
 //!
+//! A reassignment that would shorten what the partition keeps is refused. A cancellation is not.
+//!
 //! If a reassignment gets a new target and is then cancelled, the partition returns to its original
 //! replicas. Kafka differs here: it keeps the replicas of the first target.
 
 use std::collections::BTreeSet;
 
+use ottla_balance::Flaw;
 use ottla_metadata::feature::Feature;
-use ottla_metadata::{MetadataImage, PartitionImage, PartitionIndex};
+use ottla_metadata::{BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicImage};
 
 use crate::command::{AlterReassignments, OperationTooLarge, ReassignError, Reassignment};
 use crate::decide::partitions::{PartitionRecords, PartitionUpdate};
+use crate::decide::retention::Retentions;
+use crate::decide::spread::situation::final_replicas;
 use crate::decide::topics::check_replica_list;
 use crate::decide::{Decision, Settings};
 
@@ -26,10 +31,18 @@ pub(super) fn alter_reassignments(
     let mut named = BTreeSet::new();
     let mut records = Vec::new();
     let mut outcome = Vec::with_capacity(command.partitions.len());
+    let retentions = Retentions::if_different(image);
     for wanted in &command.partitions {
         let is_new = named.insert((&wanted.topic, wanted.partition));
         let result = if is_new {
-            reassign_partition(settings, image, wanted, command.allows_other_factor)
+            let retentions = retentions.as_ref();
+            reassign_partition(
+                settings,
+                image,
+                retentions,
+                wanted,
+                command.allows_other_factor,
+            )
         } else {
             Err(ReassignError::Duplicate {
                 topic: wanted.topic.clone(),
@@ -75,6 +88,7 @@ pub(super) fn alter_reassignments(
 fn reassign_partition(
     settings: &Settings,
     image: &MetadataImage,
+    retentions: Option<&Retentions>,
     wanted: &Reassignment,
     allows_other_factor: bool,
 ) -> Result<Option<PartitionRecords>, ReassignError> {
@@ -103,6 +117,15 @@ fn reassign_partition(
         if from != to && !allows_other_factor {
             return Err(ReassignError::OtherFactor { from, to });
         }
+        let shortening = retentions.and_then(|it| shortening(it, image, topic, partition, &target));
+        if let Some((flaw, broker)) = shortening {
+            return Err(ReassignError::KeepsLess {
+                topic: wanted.topic.clone(),
+                partition: wanted.partition,
+                flaw,
+                broker,
+            });
+        }
         update.start_reassignment(&target);
     } else {
         if !partition.is_reassigning() {
@@ -116,6 +139,25 @@ fn reassign_partition(
         }
     }
     Ok(update.build_records(topic.id(), index))
+}
+
+/// The flaw through which the partition would keep less on `target` than before any move that is
+/// under way. That move itself is not judged again, because a refusal would not stop it.
+fn shortening(
+    retentions: &Retentions,
+    image: &MetadataImage,
+    topic: &TopicImage,
+    partition: &PartitionImage,
+    target: &[BrokerId],
+) -> Option<(Flaw, BrokerId)> {
+    let has_this_target = target.len() == target_replication_factor(partition)
+        && final_replicas(partition).all(|id| target.contains(&id));
+    if has_this_target {
+        return None;
+    }
+    let replicas = partition.replicas.iter().copied();
+    let origin: Vec<_> = replicas.filter(|id| partition.is_settled(*id)).collect();
+    retentions.shortening(image.topic_overrides(topic.id()), &origin, target)
 }
 
 /// The partition's replication factor after any reassignment in progress has completed.

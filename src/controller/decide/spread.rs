@@ -112,18 +112,17 @@ pub(crate) fn check_leaving(image: &MetadataImage) -> Result<(), AlterConfigsErr
 }
 
 impl<'a> Situation<'a> {
-    /// The moves that decommissions need now.
+    /// The moves that decommissions need now. One that could lose records is held back.
     pub(crate) fn decommissions(&self) -> Draft {
         let image = self.image;
         if !image.leaving().any(|id| image.has_any_replica(id)) {
             return Draft::default();
         }
-        draft(
-            &self.places(),
-            &self.leaving_partitions(),
-            Extent::Needed,
-            usize::MAX,
-        )
+        let places = self.places();
+        let partitions = self.leaving_partitions();
+        let mut planned = draft(&places, &partitions, Extent::Needed, usize::MAX);
+        planned.hold_back_losses(&places, &partitions);
+        planned
     }
 
     /// All partitions, prepared so that only those of decommissions change.

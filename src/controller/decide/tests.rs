@@ -39,6 +39,7 @@ mod last_leaders;
 mod missing_disks;
 mod reassignments;
 mod recovery;
+mod retention;
 mod schedules;
 mod security;
 mod throttles;

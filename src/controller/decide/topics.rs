@@ -4,6 +4,8 @@
 //! topics whose names collide. A new topic and all its partitions are written atomically, in one
 //! entry of the quorum's log.
 
+use std::collections::BTreeSet;
+
 use ottla_config::keys::topic_keys;
 use ottla_config::{Overrides, schedule};
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
@@ -19,6 +21,7 @@ use crate::command::{
     count_occurrences,
 };
 use crate::decide::placement::ReplicaPlacer;
+use crate::decide::retention::Retentions;
 use crate::decide::{Decision, Draw, Settings, configs, kept, schedules};
 
 const NAME_LENGTH_MAX: usize = 249;
@@ -91,7 +94,7 @@ pub(super) fn create_topic(
     let overrides =
         configs::validated_topic_configs(settings, image, &topic.name, &Overrides::new(), &given)?;
     let replicas = if topic.assignments.is_empty() {
-        place_new_topic(settings, image, topic, budget, draw)?
+        place_new_topic(settings, image, topic, &overrides, budget, draw)?
     } else {
         check_manual_assignments(settings, image, topic, budget)?
     };
@@ -193,6 +196,7 @@ fn place_new_topic(
     settings: &Settings,
     image: &MetadataImage,
     topic: &NewTopic,
+    overrides: &Overrides,
     budget: usize,
     draw: &mut Draw,
 ) -> Result<Vec<Vec<BrokerId>>, CreateTopicError> {
@@ -232,6 +236,12 @@ fn place_new_topic(
         .into());
     }
     placer.check_replication_factor(replication_factor)?;
+    if let Some(retentions) = Retentions::if_different(image) {
+        let brokers = image.brokers().iter().map(|it| it.id);
+        let staying = brokers.filter(|id| image.assignments(*id) != Assignments::Nothing);
+        let avoided = retentions.to_avoid(Some(overrides), &staying.collect::<Vec<_>>());
+        placer.avoid(avoided, replication_factor, draw);
+    }
     let placed = (0..partitions).map(|_| placer.place_next_partition(replication_factor, draw));
     Ok(placed.collect::<Result<Vec<_>, _>>()?)
 }
@@ -587,6 +597,12 @@ fn place_added_partitions(
     draw: &mut Draw,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
     let mut placer = ReplicaPlacer::new(image);
+    if let Some(retentions) = Retentions::if_different(image) {
+        let replicas = topic.partitions().flat_map(|(_, it)| &it.replicas);
+        let holders = Vec::from_iter(replicas.copied().collect::<BTreeSet<_>>());
+        let avoided = retentions.to_avoid(image.topic_overrides(topic.id()), &holders);
+        placer.avoid(avoided, topic.replication_factor(), draw);
+    }
     (0..added)
         .map(|_| placer.place_next_partition(topic.replication_factor(), draw))
         .collect()

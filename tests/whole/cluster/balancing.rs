@@ -1,4 +1,9 @@
-//! Invariant H3: moves to a node that lacks a setting, and what commands say about balancing.
+//! Invariant H3: moves to a node whose settings differ, and what commands say about balancing.
+
+use ottla::wire::error_code::ErrorCode;
+use ottla::wire::messages::alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, ReassignablePartition, ReassignableTopic,
+};
 
 use crate::lab::problems::Health as _;
 use crate::lab::{IDS, Lab, until, until_answer};
@@ -8,11 +13,12 @@ const FOR_EVER: [&str; 2] = ["-c", "log.retention.ms=-1"];
 const TO_NODE_3: &str =
     r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[3]}]}"#;
 
-/// Nodes 1 and 2 have these flags. The topic `t` is on node 1.
+/// Nodes 1 and 2 have these flags, and node 3 keeps records for a week. The topic `t` is on node 1.
 fn with_odd_third_node(flags: &[&str]) -> Lab {
     let mut lab = Lab::three();
     lab.add_flags(1, flags);
     lab.add_flags(2, flags);
+    lab.add_flags(3, &["-c", "log.retention.ms=604800000"]);
     lab.start_all();
     lab.until_live(&IDS);
     create(&lab, &[1], &[]);
@@ -20,31 +26,45 @@ fn with_odd_third_node(flags: &[&str]) -> Lab {
 }
 
 #[test]
-fn commands_refuse_a_move_that_shortens_the_retention_unless_it_is_forced() {
+fn a_move_that_shortens_the_retention_is_refused_whoever_asks_for_it() {
     let mut lab = with_odd_third_node(&FOR_EVER);
-    let refused = lab.try_run("reassign apply -", TO_NODE_3);
+    let refused = lab.try_run("reassign apply - --force", TO_NODE_3);
     assert_eq!(refused.code(), 1);
-    let cure = "set log.retention.ms=-1 on broker 3";
+    let cure = "set retention.ms=-1 on the topic";
     assert!(refused.stdout().contains(cure), "{}", refused.stdout());
     assert!(lab.run("reassign plan --to 3", "").contains(cure));
 
-    // A decommission prefers node 2, and needs force only once that one takes no replicas.
+    // Kafka's tools send this request, which moved the partition.
+    let partitions = vec![ReassignablePartition {
+        partition_index: 0,
+        replicas: Some(vec![3]),
+    }];
+    let request = AlterPartitionReassignmentsRequest {
+        timeout_ms: 30_000,
+        topics: vec![ReassignableTopic {
+            name: "t".into(),
+            partitions,
+        }],
+        ..AlterPartitionReassignmentsRequest::default()
+    };
+    lab.connect(1).call(0, &request, |it| {
+        let answer = &it.responses[0].partitions[0];
+        assert_eq!(answer.error_code, ErrorCode::InvalidReplicaAssignment);
+        assert!(answer.error_message.as_ref().unwrap().contains(cure));
+    });
+
+    // A decommission prefers node 2, and is refused once that one takes no replicas.
     lab.run("broker decommission 1 --dry-run", "");
     lab.run("broker decommission 2 --yes", "");
     let _leaving = lab.take(2);
     until_answer(
-        || lab.try_run("broker decommission 1 --dry-run", "").stderr(),
-        |said| said.contains(cure) && said.contains("--force"),
-    );
-    let forced = lab.try_run("broker decommission 1 --dry-run --force", "");
-    forced.succeeded();
-    assert!(
-        forced
-            .stderr()
-            .contains("warning: broker 3 keeps fewer records")
+        || {
+            lab.try_run("broker decommission 1 --dry-run --force", "")
+                .stderr()
+        },
+        |said| said.contains("cannot be decommissioned") && said.contains(cure),
     );
 
-    lab.run("reassign apply - --force --dry-run", TO_NODE_3);
     lab.run("topic alter t --set retention.ms=-1", "");
     until("the topic's own setting counts", || {
         lab.try_run("reassign apply - --wait", TO_NODE_3).code() == 0

@@ -7,7 +7,7 @@ pub(super) fn world_with_replicas(replicas: &[i32]) -> TestCluster {
     TestCluster::with_brokers(settings(), 5).with_topic_on_brokers(replicas)
 }
 
-fn alter_reassignment(
+pub(super) fn alter_reassignment(
     world: &mut TestCluster,
     replicas: Option<&[i32]>,
     allows_other_factor: bool,
