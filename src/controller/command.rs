@@ -326,6 +326,9 @@ pub enum CreateTopicError {
     /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
+    /// A node could not hold the partitions.
+    #[error(transparent)]
+    Memory(#[from] TooLittleMemory),
 }
 
 /// Why a topic name is invalid.
@@ -473,6 +476,23 @@ pub struct OperationTooLarge {
     pub max: usize,
 }
 
+/// A node's memory could not hold the new partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "Node {node} has {memory_mib} MiB of memory, which is enough for {possible} more such partitions, but not for {wanted}. \
+     Ask for fewer, delete and purge unused topics, or give the node more memory."
+)]
+pub struct TooLittleMemory {
+    /// The node that has room for the fewest.
+    pub node: BrokerId,
+    /// The memory that it has declared.
+    pub memory_mib: u64,
+    /// The number of new partitions.
+    pub wanted: usize,
+    /// How many of them the node could hold.
+    pub possible: u64,
+}
+
 /// Topics to delete.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteTopics {
@@ -600,6 +620,9 @@ pub enum CreatePartitionsError {
     /// The request would produce too many metadata records.
     #[error(transparent)]
     TooLarge(#[from] OperationTooLarge),
+    /// A node could not hold the partitions.
+    #[error(transparent)]
+    Memory(#[from] TooLittleMemory),
     /// The topic would exceed the maximum number of partitions. The limit exists because restoring
     /// a deleted topic must fit into one metadata operation.
     #[error("A topic can have at most {max} partitions. Ask for fewer, or use several topics.")]

@@ -23,6 +23,7 @@ mod growth;
 mod heartbeat;
 mod isr;
 mod kept;
+mod memory;
 mod mirrors;
 pub(crate) mod missing_disks;
 mod nodes;

@@ -23,7 +23,7 @@ impl ToErrorCode for CreateTopicError {
             Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::Partitions => ErrorCode::InvalidPartitions,
             Self::Placement(_) => ErrorCode::InvalidReplicationFactor,
-            Self::TooLarge(_) => ErrorCode::PolicyViolation,
+            Self::TooLarge(_) | Self::Memory(_) => ErrorCode::PolicyViolation,
         }
     }
 }
@@ -56,7 +56,7 @@ impl ToErrorCode for CreatePartitionsError {
             }
             Self::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
             Self::Placement(_) => ErrorCode::InvalidReplicationFactor,
-            Self::TooLarge(_) | Self::TooMany { .. } | Self::Mirrored(_) => {
+            Self::TooLarge(_) | Self::TooMany { .. } | Self::Memory(_) | Self::Mirrored(_) => {
                 ErrorCode::PolicyViolation
             }
         }

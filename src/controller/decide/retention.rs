@@ -50,14 +50,20 @@ impl Retentions {
     }
 
     /// The brokers on which a new partition would keep less than on `holders`. The list is empty if
-    /// no broker would keep as much, because nothing is gained by avoiding some of them.
-    pub(super) fn to_avoid(&self, own: Option<&Overrides>, holders: &[BrokerId]) -> Vec<BrokerId> {
+    /// no active broker would keep as much, because nothing is gained by avoiding some of them.
+    pub(super) fn to_avoid(
+        &self,
+        image: &MetadataImage,
+        own: Option<&Overrides>,
+        holders: &[BrokerId],
+    ) -> Vec<BrokerId> {
         let inspection = Inspection {
             places: &self.places,
             needs: &own.map_or_default(Needs::new),
         };
         let mut brokers = inspection.keeping_less(holders);
-        if brokers.len() == self.places.len() {
+        let mut active = image.brokers().iter().filter(|it| it.is_active());
+        if active.all(|it| brokers.contains(&it.id)) {
             brokers.clear();
         }
         brokers

@@ -36,6 +36,7 @@ mod http_produce;
 mod isr;
 mod kept;
 mod last_leaders;
+mod memory;
 mod missing_disks;
 mod reassignments;
 mod recovery;

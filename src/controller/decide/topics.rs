@@ -11,6 +11,7 @@ use ottla_config::{Overrides, schedule};
 use ottla_metadata::ids::DIRECTORY_UNASSIGNED;
 use ottla_metadata::image::{Assignments, ConfigResource, TopicImage, Vacancy};
 use ottla_metadata::record::{PartitionState, Record};
+use ottla_metadata::schemas::is_managed;
 use ottla_metadata::{BrokerId, MetadataImage, PartitionIndex, TopicId, is_internal};
 use ottla_storage::ids::DirectoryId;
 
@@ -20,6 +21,7 @@ use crate::command::{
     MorePartitions, NameError, NewTopic, OperationTooLarge, PlacementError, TopicRef,
     count_occurrences,
 };
+use crate::decide::memory::NodeMemories;
 use crate::decide::placement::ReplicaPlacer;
 use crate::decide::retention::Retentions;
 use crate::decide::{Decision, Draw, Settings, configs, kept, schedules};
@@ -39,12 +41,15 @@ pub(super) fn create(
     let mut records = Vec::new();
     let mut outcome = Vec::with_capacity(command.topics.len());
     let mut is_too_large = false;
+    let mut memories = NodeMemories::new(image);
+    // This includes the records that are refused for memory, so that the budget bounds the work.
+    let mut built_count = 0;
     // Schedule topics come last, because the request may also create their targets.
     let mut in_order: Vec<_> = command.topics.iter().enumerate().collect();
     in_order.sort_by_key(|(_, topic)| schedules::is_requested(topic));
     for (position, topic) in in_order {
         let is_duplicate = named.get(&topic.name).is_some_and(|count| *count > 1);
-        let budget = settings.operation_records_max.saturating_sub(records.len());
+        let budget = settings.operation_records_max.saturating_sub(built_count);
         let result = if is_duplicate {
             Err(CreateTopicError::Duplicate)
         } else if schedules::is_requested(topic) {
@@ -54,12 +59,17 @@ pub(super) fn create(
             create_topic(settings, &so_far, topic, budget, draw)
         };
         is_too_large |= matches!(result, Err(CreateTopicError::TooLarge(_)));
-        let result = result.map(|(created, facts)| {
+        let result = result.and_then(|(created, facts)| {
+            built_count += facts.len();
+            let is_own = is_internal(&topic.name) || is_managed(&topic.name, &created.overrides);
+            if !is_own {
+                memories.reserve(&facts)?;
+            }
             // An error would be a bug. It can be ignored here, because the driver applies the same
             // records again and checks the result.
             let _ = so_far.apply_records(&facts);
             records.extend(facts);
-            created
+            Ok(created)
         });
         outcome.push((position, result));
     }
@@ -200,7 +210,7 @@ fn place_new_topic(
     budget: usize,
     draw: &mut Draw,
 ) -> Result<Vec<Vec<BrokerId>>, CreateTopicError> {
-    let mut placer = ReplicaPlacer::new(image);
+    let placer = ReplicaPlacer::new(image);
     let replication_factor = match (
         topic.replication_factor,
         settings.replication_factor_default,
@@ -236,14 +246,31 @@ fn place_new_topic(
         .into());
     }
     placer.check_replication_factor(replication_factor)?;
-    if let Some(retentions) = Retentions::if_different(image) {
+    let avoided = Retentions::if_different(image).map_or_default(|retentions| {
         let brokers = image.brokers().iter().map(|it| it.id);
         let staying = brokers.filter(|id| image.assignments(*id) != Assignments::Nothing);
-        let avoided = retentions.to_avoid(Some(overrides), &staying.collect::<Vec<_>>());
-        placer.avoid(avoided, replication_factor, draw);
+        retentions.to_avoid(image, Some(overrides), &staying.collect::<Vec<_>>())
+    });
+    Ok(place(image, avoided, partitions, replication_factor, draw)?)
+}
+
+/// Places `count` partitions. The `avoided` brokers get none if the others can do without them.
+fn place(
+    image: &MetadataImage,
+    avoided: Vec<BrokerId>,
+    count: usize,
+    replication_factor: usize,
+    draw: &mut Draw,
+) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
+    let avoids_any = !avoided.is_empty();
+    let mut placer = ReplicaPlacer::new(image);
+    placer.avoid(avoided, replication_factor, draw);
+    let placed = (0..count).map(|_| placer.place_next_partition(replication_factor, draw));
+    let placed = placed.collect::<Result<Vec<_>, _>>()?;
+    if avoids_any && !NodeMemories::new(image).can_hold(&placed) {
+        return place(image, Vec::new(), count, replication_factor, draw);
     }
-    let placed = (0..partitions).map(|_| placer.place_next_partition(replication_factor, draw));
-    Ok(placed.collect::<Result<Vec<_>, _>>()?)
+    Ok(placed)
 }
 
 fn check_manual_assignments(
@@ -490,8 +517,10 @@ pub(super) fn add_partitions(
     let too_large = OperationTooLarge {
         max: settings.operation_records_max,
     };
+    let mut memories = NodeMemories::new(image);
+    let mut built_count = 0;
     for more in &command.topics {
-        let budget = settings.operation_records_max.saturating_sub(records.len());
+        let budget = settings.operation_records_max.saturating_sub(built_count);
         let result = if named.get(&more.topic).is_some_and(|count| *count > 1) {
             Err(CreatePartitionsError::Duplicate)
         } else if let Some(topic) = image.topics().by_name(&more.topic)
@@ -501,7 +530,12 @@ pub(super) fn add_partitions(
         } else {
             add_partitions_to_topic(image, more, budget, too_large, draw)
         };
-        outcome.push(result.map(|facts| records.extend(facts)));
+        outcome.push(result.and_then(|facts| {
+            built_count += facts.len();
+            memories.reserve(&facts)?;
+            records.extend(facts);
+            Ok(())
+        }));
     }
     let is_too_large = |result| matches!(result, &Err(CreatePartitionsError::TooLarge(_)));
     if outcome.iter().any(is_too_large) {
@@ -596,14 +630,10 @@ fn place_added_partitions(
     added: usize,
     draw: &mut Draw,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
-    let mut placer = ReplicaPlacer::new(image);
-    if let Some(retentions) = Retentions::if_different(image) {
+    let avoided = Retentions::if_different(image).map_or_default(|retentions| {
         let replicas = topic.partitions().flat_map(|(_, it)| &it.replicas);
         let holders = Vec::from_iter(replicas.copied().collect::<BTreeSet<_>>());
-        let avoided = retentions.to_avoid(image.topic_overrides(topic.id()), &holders);
-        placer.avoid(avoided, topic.replication_factor(), draw);
-    }
-    (0..added)
-        .map(|_| placer.place_next_partition(topic.replication_factor(), draw))
-        .collect()
+        retentions.to_avoid(image, image.topic_overrides(topic.id()), &holders)
+    });
+    place(image, avoided, added, topic.replication_factor(), draw)
 }

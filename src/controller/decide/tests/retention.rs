@@ -102,6 +102,7 @@ fn new_partitions_avoid_brokers_that_keep_less_unless_that_costs_a_replica_or_a_
         ("---", "1", None, 3, "123"),
         ("--", "1", Some(1), 1, "2"),
         ("----", "123", Some(1), 3, "234"),
+        ("----", "1", Some(1), 1, "234"),
         ("---", "", None, 1, "123"),
     ] {
         let mut zoned = differing(racks, for_ever);
