@@ -94,6 +94,7 @@ pub(super) enum Kind {
     ClosedPort,
     WrongClock,
     WrongSettings,
+    MissingLine,
     FullDisk,
     PowerCut,
     Blackout,
@@ -304,7 +305,12 @@ impl Plan {
 
         let mut kinds = Kind::value_variants().to_vec();
         kinds.retain(|kind| plan.allows(*kind));
-        kinds.retain(|kind| !matches!(kind, Kind::Audit | Kind::Upgrade | Kind::MissingDisks));
+        kinds.retain(|kind| {
+            !matches!(
+                kind,
+                Kind::Audit | Kind::Upgrade | Kind::MissingDisks | Kind::MissingLine
+            )
+        });
         // Disks that can lose power make all nodes several times slower.
         let is_lossy = rng.chance(30);
         kinds.retain(|kind| is_lossy || !kind.needs_a_lossy_disk());
@@ -364,6 +370,10 @@ impl Plan {
                 let step = Line::Step(Kind::MissingDisks, rng.below(1000));
                 plan.lines.insert(plan.lines.len() - rng.index(STEPS), step);
             }
+        }
+        if rng.chance(60) {
+            let step = Line::Step(Kind::MissingLine, rng.below(1000));
+            plan.lines.insert(plan.lines.len() - rng.index(STEPS), step);
         }
         plan
     }

@@ -18,12 +18,20 @@ use crate::fault::plan::{Disk, Traffic};
 const FAULTS_MAX: usize = 3;
 const YEAR_SECONDS: i64 = 365 * 86_400;
 
-/// The mistakes in one node's configuration: a key, and its wrong value or `None` if the line is
-/// missing.
-const MISTAKES: [(&str, Option<&str>); 3] = [
-    ("log.retention.ms", None),
-    ("backup.retention.ms", Some("1s")),
-    ("authorizer.class.name", None),
+/// The mistakes in one node's configuration: a key, and its wrong value.
+const MISTAKES: [(&str, &str); 3] = [
+    ("log.retention.ms", "604800000"),
+    ("backup.retention.ms", "1s"),
+    ("authorizer.class.name", "off"),
+];
+/// The lines that a node may lack without any harm. The first one is listed twice, because the
+/// load's old records show at once if it is not carried over.
+const OMISSIONS: [&str; 5] = [
+    "log.retention.ms=",
+    "log.retention.ms=",
+    "backup.retention.ms=",
+    "delete.topic.retention.free.percent=",
+    "flush.on.ack=",
 ];
 
 #[derive(Debug, Default)]
@@ -39,6 +47,8 @@ pub(super) struct Faults {
     pub(super) destroyed: Option<i32>,
     /// The node with wrong settings, and one bit for each of its [`MISTAKES`].
     pub(super) misconfigured: Option<(i32, u64)>,
+    /// The nodes that lack a line, and the start of that line.
+    without_line: Option<(Vec<i32>, &'static str)>,
     /// The nodes whose `--data` does not list their second disk.
     pub(super) without_second_disk: Vec<i32>,
     /// The original paths of the store and of the object that a fault has moved away.
@@ -62,6 +72,12 @@ impl Faults {
     /// Applies the node's configuration mistakes to a `KEY=VALUE` pair. Returns `None` if the
     /// setting is left out.
     pub(super) fn garble(&self, node: i32, pair: String) -> Option<String> {
+        if let Some((nodes, line)) = &self.without_line
+            && nodes.contains(&node)
+            && pair.starts_with(line)
+        {
+            return None;
+        }
         let bits = self
             .misconfigured
             .filter(|(id, _)| *id == node)
@@ -71,7 +87,7 @@ impl Faults {
             .zip(0..)
             .find(|((key, _), bit)| bits >> bit & 1 == 1 && pair.starts_with(key))
         {
-            Some(((key, value), _)) => value.map(|value| format!("{key}={value}")),
+            Some(((key, value), _)) => Some(format!("{key}={value}")),
             None => Some(pair),
         }
     }
@@ -105,6 +121,7 @@ impl Operator<'_> {
                     Some((node, 1 + self.rng.below((1 << MISTAKES.len()) - 1)));
                 self.crash(&[node], false)?;
             }
+            Kind::MissingLine => self.leave_out_line(node, &nodes)?,
             Kind::FullDisk => self.cluster.set_disk_fault(node, Some(Disk::Full))?,
             Kind::LostDisk => {
                 self.cluster.kill(node)?;
@@ -149,6 +166,26 @@ impl Operator<'_> {
             }
         }
         self.start(nodes)
+    }
+
+    /// Restarts `node`, or all nodes in turn, without one line of their configuration.
+    fn leave_out_line(&mut self, node: i32, nodes: &[i32]) -> Result<()> {
+        self.heal()?;
+        let settings = self.settings(self.active);
+        let mut lines = OMISSIONS.to_vec();
+        lines.retain(|line| settings.iter().any(|pair| pair.starts_with(line)));
+        let line = self.pick(&lines)?;
+        let lacking = self.pick(&[vec![node], nodes.to_vec()])?;
+        self.shell
+            .note(format!("the nodes {lacking:?} lack the line {line}"));
+        self.faults.without_line = Some((lacking.clone(), line));
+        for node in lacking {
+            self.stop_or_kill_and_start(&[node])?;
+            self.cure_errors(self.active)?;
+        }
+        // Retention runs every second.
+        pause(2000);
+        Ok(())
     }
 
     fn cut_links(&mut self, node: i32, nodes: &[i32]) -> Result<()> {
@@ -232,10 +269,10 @@ impl Operator<'_> {
 
     fn stop_or_kill_and_start(&mut self, nodes: &[i32]) -> Result<()> {
         if self.rng.chance(50) {
-            self.shell.note("all nodes are killed");
+            self.shell.note(format!("the nodes {nodes:?} are killed"));
             return self.crash(nodes, false);
         }
-        self.shell.note("all nodes stop in turn");
+        self.shell.note(format!("the nodes {nodes:?} stop in turn"));
         for &node in nodes {
             self.stop(node)?;
         }
@@ -293,10 +330,10 @@ impl Operator<'_> {
             object.parent().map_or(Ok(()), fs::create_dir_all)?;
             fs::rename(self.shell.dir.join("hidden-object"), object)?;
         }
-        match self.faults.misconfigured.take() {
-            Some((node, _)) => self.stop(node),
-            None => Ok(()),
-        }
+        let without_line = self.faults.without_line.take();
+        let mut odd_nodes = without_line.map_or_default(|(nodes, _)| nodes);
+        odd_nodes.extend(self.faults.misconfigured.take().map(|(node, _)| node));
+        odd_nodes.into_iter().try_for_each(|node| self.stop(node))
     }
 
     /// Checks what the faults do to clients, ends them, and cures the active site.

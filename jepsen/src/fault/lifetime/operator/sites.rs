@@ -110,7 +110,7 @@ impl Operator<'_> {
             .join(format!("store-{}", self.sites[site].name))
     }
 
-    fn settings(&self, site: usize) -> Vec<String> {
+    pub(super) fn settings(&self, site: usize) -> Vec<String> {
         let words = |text: &'static str| text.split_whitespace().map(str::to_owned);
         let mut settings: Vec<_> = words(SETTINGS).chain(self.security_settings()).collect();
         settings.push(format!("log.retention.ms={LONG_RETENTION_MS}"));
