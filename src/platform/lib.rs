@@ -20,6 +20,7 @@ pub mod container;
 pub mod file;
 pub mod heap;
 pub mod memory;
+mod mount_table;
 pub mod mounts;
 pub mod process;
 pub mod shell;

@@ -5,7 +5,9 @@
 //! - Each group is limited by those around it, so the lowest limit on the way up counts
 //!   (cgroups(7)).
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use crate::mount_table::{self, Mount};
 
 /// Reads a whole file; `None` if it can't be read.
 type Read<'a> = &'a dyn Fn(&Path) -> Option<String>;
@@ -23,9 +25,9 @@ pub fn usable_bytes() -> u64 {
 /// The lowest limit of the groups that this process is in, if there is one.
 fn cgroup_limit(read: Read<'_>) -> Option<u64> {
     let groups = read(Path::new("/proc/self/cgroup"))?;
-    let mounts = read(Path::new("/proc/self/mountinfo"))?;
-    let limits = mounts.lines().filter_map(|line| {
-        let mount = CgroupMount::parse(line)?;
+    let mounts = read(Path::new(mount_table::PATH))?;
+    let limits = mount_table::parse(&mounts).filter_map(|mount| {
+        let mount = CgroupMount::of(mount)?;
         let group = groups.lines().find_map(|line| mount.group(line))?;
         mount.limit(group, read)
     });
@@ -33,28 +35,25 @@ fn cgroup_limit(read: Read<'_>) -> Option<u64> {
 }
 
 /// Where the groups that limit memory are shown.
-struct CgroupMount<'a> {
+struct CgroupMount {
     /// What of the tree of groups is shown there: in a container often only its own.
-    root: &'a Path,
-    point: &'a Path,
+    root: PathBuf,
+    point: PathBuf,
     is_v2: bool,
 }
 
-impl<'a> CgroupMount<'a> {
-    /// Reads a line of mountinfo:
-    /// `id parent device root point options [tags] - type source options`.
-    fn parse(line: &'a str) -> Option<Self> {
-        let (place, kind) = line.split_once(" - ")?;
-        let mut place = place.split(' ').skip(3).map(Path::new);
-        let root = place.next()?;
-        let point = place.next()?;
-        let mut kind = kind.split(' ');
-        let is_v2 = match kind.next()? {
+impl CgroupMount {
+    fn of(mount: Mount<'_>) -> Option<Self> {
+        let is_v2 = match mount.kind {
             "cgroup2" => true,
-            "cgroup" if kind.nth(1)?.split(',').any(|option| option == "memory") => false,
+            "cgroup" if mount.options().any(|option| option == "memory") => false,
             _ => return None,
         };
-        Some(Self { root, point, is_v2 })
+        Some(Self {
+            root: mount.root,
+            point: mount.point,
+            is_v2,
+        })
     }
 
     /// The process's group in this tree, from a line of its own: `number:controllers:path`, with
@@ -79,7 +78,7 @@ impl<'a> CgroupMount<'a> {
         };
         // A group outside of what is shown is shown by its nearest relative, the mount itself.
         let below = group
-            .strip_prefix(self.root)
+            .strip_prefix(&self.root)
             .unwrap_or_else(|_| Path::new(""));
         // Version 2 says "max" for none, version 1 a number beyond any memory.
         let limits = below.ancestors().filter_map(|inner| {
@@ -95,7 +94,6 @@ impl<'a> CgroupMount<'a> {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::path::PathBuf;
 
     use super::*;
 

@@ -1,16 +1,16 @@
 //! Compares `/etc/fstab` with the mounted file systems. A system without that file or without
 //! `/proc` reports no missing mount.
 
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
+
+use crate::mount_table::{self, Mount, unescape};
 
 /// The mount point that should hold `dir`, if `/etc/fstab` lists it for the boot and it is not
 /// mounted. The directory need not exist.
 pub fn missing_mount_point(dir: &Path) -> Option<PathBuf> {
     let fstab = read_table("/etc/fstab")?;
-    let mounted = mounted_points(&read_table("/proc/self/mountinfo")?);
+    let mounted = mounted_points(&read_table(mount_table::PATH)?);
     // A path with a broken link is compared as it is written.
     let real = |path: &Path| resolve(path).unwrap_or_else(|_| path.to_owned());
     // Do not resolve a point that is mounted, because an unrelated network share could hang.
@@ -72,68 +72,38 @@ fn points_for_boot(fstab: &str) -> impl Iterator<Item = PathBuf> {
     })
 }
 
-/// A line of `/proc/self/mountinfo`, which begins with `id parent device root point`.
-struct Mount<'a> {
-    id: &'a str,
-    parent: &'a str,
-    device: &'a str,
-    /// The directory of the device that appears at `point`.
-    root: PathBuf,
-    point: PathBuf,
+/// Whether a mount only shows the directory that it covers. systemd makes such a mount for each of
+/// a service's `ReadWritePaths`, whether or not the disk is there. A btrfs subvolume that is nested
+/// at its own mount point has the same paths, but it is a real mount.
+fn is_bound_onto_itself(mount: &Mount<'_>, all: &[Mount<'_>]) -> bool {
+    all.iter().any(|parent| {
+        parent.id == mount.parent
+            && parent.device == mount.device
+            && subvolume(parent) == subvolume(mount)
+            && mount
+                .point
+                .strip_prefix(&parent.point)
+                .is_ok_and(|below| parent.root.join(below) == mount.root)
+    })
 }
 
-impl<'a> Mount<'a> {
-    fn parse(line: &'a str) -> Option<Self> {
-        let mut fields = line.split(' ');
-        Some(Self {
-            id: fields.next()?,
-            parent: fields.next()?,
-            device: fields.next()?,
-            root: unescape(fields.next()?),
-            point: unescape(fields.next()?),
-        })
-    }
-
-    /// Whether this mount only shows the directory that it covers. systemd makes such a mount for
-    /// each of a service's `ReadWritePaths`, whether or not the disk is there.
-    fn is_bound_onto_itself(&self, all: &[Self]) -> bool {
-        all.iter().any(|parent| {
-            parent.id == self.parent
-                && parent.device == self.device
-                && self
-                    .point
-                    .strip_prefix(&parent.point)
-                    .is_ok_and(|below| parent.root.join(below) == self.root)
-        })
-    }
+/// The id of a btrfs subvolume. The option `subvol` would not do, because older kernels give the
+/// path of a bind mount there.
+fn subvolume<'a>(mount: &Mount<'a>) -> Option<&'a str> {
+    mount.options().find_map(|it| it.strip_prefix("subvolid="))
 }
 
 fn mounted_points(mountinfo: &str) -> Vec<PathBuf> {
-    let all: Vec<_> = mountinfo.lines().filter_map(Mount::parse).collect();
-    let real = all.iter().filter(|it| !it.is_bound_onto_itself(&all));
+    let all: Vec<_> = mount_table::parse(mountinfo).collect();
+    let real = all.iter().filter(|it| !is_bound_onto_itself(it, &all));
     real.map(|it| it.point.clone()).collect()
-}
-
-/// Decodes the octal escapes of both tables, such as `\040` for a blank.
-fn unescape(field: &str) -> PathBuf {
-    let mut parts = field.split('\\');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        let escape = part
-            .split_at_checked(3)
-            .and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 8).ok()?, rest)));
-        let (byte, rest) = escape.unwrap_or((b'\\', part));
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
-    }
-    OsString::from_vec(bytes).into()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const ROOT: &str = "20 1 8:1 /@ / rw - btrfs /dev/sda1 rw\n";
+    const ROOT: &str = "20 1 8:1 /@ / rw - btrfs /dev/sda1 rw,subvolid=256,subvol=/@\n";
 
     fn missing(dir: &str, fstab: &str, mountinfo: &str) -> Option<String> {
         let listed: Vec<_> = points_for_boot(fstab).collect();
@@ -176,18 +146,43 @@ mod tests {
         let fstab = "/dev/sda1 / btrfs defaults\n/dev/sdb /mnt/d ext4 defaults";
         for (mounts, is_missing) in [
             ("", true),
-            ("21 20 8:16 / /mnt rw", true),
-            ("21 20 8:16 / /mnt/d rw", false),
+            ("21 20 8:16 / /mnt rw - ext4 sdb rw", true),
+            ("21 20 8:16 / /mnt/d rw shared:2 - ext4 sdb rw", false),
             ("21 20 0:40 / /mnt/d rw - autofs systemd-1 rw", false),
             // A subvolume or a bind mount of the root's device.
-            ("21 20 8:1 /@data /mnt/d rw", false),
-            // A container's volume.
-            ("21 20 8:16 /mnt/d/ottla /mnt/d/ottla rw", false),
-            // systemd's ReadWritePaths, without and with the disk.
-            ("21 20 8:1 /@/mnt/d /mnt/d rw", true),
-            ("21 20 8:1 /@/mnt/d/ottla /mnt/d/ottla rw", true),
             (
-                "21 20 8:16 / /mnt/d rw\n22 21 8:16 /ottla /mnt/d/ottla rw",
+                "21 20 8:1 /@data /mnt/d rw - btrfs sda1 subvolid=257",
+                false,
+            ),
+            (
+                "21 20 8:1 /@/big /mnt/d rw - btrfs sda1 subvolid=256",
+                false,
+            ),
+            // A subvolume that is nested at its mount point, as on openSUSE.
+            (
+                "21 20 8:1 /@/mnt/d /mnt/d rw - btrfs sda1 rw,subvolid=257",
+                false,
+            ),
+            // A container's volume.
+            (
+                "21 20 8:16 /mnt/d/ottla /mnt/d/ottla rw - ext4 sdb rw",
+                false,
+            ),
+            // systemd's ReadWritePaths, without and with the disk.
+            (
+                "21 20 8:1 /@/mnt/d /mnt/d rw - btrfs sda1 subvolid=256,subvol=/@/mnt/d",
+                true,
+            ),
+            (
+                "21 20 8:1 /@/mnt/d/ottla /mnt/d/ottla rw - btrfs sda1 subvolid=256",
+                true,
+            ),
+            (
+                "21 20 8:16 / /mnt rw - ext4 sdb rw\n22 21 8:16 /d /mnt/d rw - ext4 sdb rw",
+                true,
+            ),
+            (
+                "21 20 8:16 / /mnt/d rw - ext4 sdb rw\n22 21 8:16 /ottla /mnt/d/ottla rw - ext4 sdb rw",
                 false,
             ),
         ] {
@@ -203,7 +198,7 @@ mod tests {
         let dir = format!("{point}/ottla");
         let fstab = r"LABEL=a\040b /mnt/big\040d\303\244ta\x ext4 defaults";
         assert_eq!(missing(&dir, fstab, ROOT).as_deref(), Some(point));
-        let mount = "21 20 8:16 / /mnt/big\\040d\u{e4}ta\\134x rw";
+        let mount = "21 20 8:16 / /mnt/big\\040d\u{e4}ta\\134x rw - ext4 sdb rw";
         assert_eq!(missing(&dir, fstab, mount), None);
     }
 }
