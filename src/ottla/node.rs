@@ -174,7 +174,7 @@ pub enum StartError {
         /// The two directories.
         dirs: [PathBuf; 2],
     },
-    /// A new cluster would lie beneath a missing mount.
+    /// The quorum's log would lie beneath a missing mount.
     #[error(transparent)]
     NotMounted(#[from] NotMounted),
     /// A data directory holds a malformed cluster id.
@@ -489,7 +489,7 @@ impl Node {
         let status_socket = container::StatusSocket::start(&config, &endpoints, monitor.clone());
         let work = worker::start().map_err(StartError::Thread)?;
         let map = Arc::new(ReplicaMap::default());
-        let directories = Directories::open(&config, disks, &map)?;
+        let directories = Directories::open(&config, disks, &map, &counters.problems)?;
         descriptors.set_directories(
             directories
                 .all()
@@ -500,7 +500,9 @@ impl Node {
         let has_new_disk = directories.metadata_dir().cluster_id().is_none();
         let is_replaced =
             || identity::has_replaced_disk(&config, &directories, &security, &stop_channel);
-        if let Err(error) = ottla_tiering::check_new_url(&config, &*disks.storage, is_replaced) {
+        if let Err(error) =
+            ottla_tiering::check_new_url(&config, &*disks.storage, &directories.all(), is_replaced)
+        {
             return Err(directories.abort_start(remote_store_error(&config, &error)));
         }
         monitor.opened(

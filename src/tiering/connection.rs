@@ -16,6 +16,7 @@ use ottla_metadata::feature::Feature;
 use ottla_metadata::remote::RemoteChange;
 use ottla_remote::{Bucket, Cloud, Error, Limits, Result, Store};
 use ottla_storage::fs::{self, Fs};
+use ottla_storage::log_dir::LogDir;
 use ottla_telemetry::clock;
 
 use super::judge::store::{Step, next_step};
@@ -52,6 +53,7 @@ pub(super) struct Connection {
 pub fn check_new_url(
     config: &NodeConfig,
     disk: &dyn Fs,
+    dirs: &[Arc<LogDir>],
     has_replaced_disk: impl FnOnce() -> bool,
 ) -> Result<()> {
     let Some(url) = config
@@ -66,7 +68,7 @@ pub fn check_new_url(
         "{url}\n{}\n",
         config.remote.endpoint.as_deref().unwrap_or_default()
     );
-    let files = config.storage.dirs.iter().map(|dir| dir.join(CHECKED));
+    let files = dirs.iter().map(|dir| dir.path().join(CHECKED));
     if files
         .clone()
         .any(|path| fs::read_all(disk, &path, 1 << 16).is_ok_and(|it| it == text.as_bytes()))

@@ -20,12 +20,13 @@ use ottla_storage::LogId;
 use ottla_storage::fs::Fs;
 use ottla_storage::log_dir::{self, LogDir, LogDirOptions, Tuning};
 use ottla_storage::meta_properties::MetaProperties;
+use ottla_telemetry::problems::{Problems, Reporter};
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use uuid::Uuid;
 
 use super::identity::{OWN_ADDRESSES_PROPERTY, has_other_members};
 use super::quorum::RAFT_DIR_NAME;
-use super::unmounted::refuse_unmounted_dirs;
+use super::unmounted::Unmounted;
 use super::{Disks, StartError};
 use crate::clock;
 use crate::config::NodeConfig;
@@ -88,24 +89,28 @@ pub(super) struct Directories {
     metadata_dir: Arc<LogDir>,
     /// The configured cluster id, which is used if this node creates a new cluster.
     configured_cluster: Option<Uuid>,
+    /// Keeps the missing mounts in the list of problems while the node runs.
+    _missing_mounts: Reporter,
 }
 
 impl Directories {
+    /// Opens the configured directories, except those that are offline for lack of a mount.
     pub(super) fn open(
         config: &NodeConfig,
         disks: &Disks,
         replica_map: &Arc<ReplicaMap>,
+        problems: &Problems,
     ) -> Result<Self, StartError> {
         let fs = &disks.storage;
+        let unmounted = Unmounted::find(config, &**fs);
+        unmounted.refuse_offline(std::slice::from_ref(&config.metadata_dir))?;
+        let mut online = config.clone();
+        online.storage.dirs.retain(|dir| !unmounted.is_offline(dir));
+        let config = &online;
         let paths = &config.storage.dirs;
         let metadata_index = metadata_dir_index(config)?;
-        let cluster = survey_dirs(config, &**fs)?;
+        survey_dirs(config, &**fs)?;
         let is_alone = is_standalone(&config.membership.join, &config.peers);
-        if is_alone && cluster.is_none() {
-            // A single node is sure to create a cluster, so it can refuse before it leaves files
-            // beneath the mount.
-            refuse_unmounted_dirs(paths)?;
-        }
         if is_alone && !has_other_members(config, &**fs) {
             refuse_two_quorum_logs(paths, &*disks.raft)?;
         }
@@ -149,10 +154,13 @@ impl Directories {
             let dir = marked.path().to_owned();
             return Err(StartError::RecoveryUnfinished { dir });
         }
+        let mut missing_mounts = problems.reporter();
+        missing_mounts.replace(unmounted.problems(), Vec::new());
         Ok(Self {
             metadata_dir: dirs[metadata_index].clone(),
             dirs,
             configured_cluster: config.values.cluster_id().map(cluster_uuid),
+            _missing_mounts: missing_mounts,
         })
     }
 
@@ -346,8 +354,6 @@ impl ClusterIdentity for DiskIdentity {
         if let Some(cluster) = self.cluster {
             return Ok(cluster);
         }
-        let paths: Vec<_> = self.dirs.iter().map(|it| it.path().to_owned()).collect();
-        refuse_unmounted_dirs(&paths)?;
         let cluster = chosen
             .or(self.configured_cluster)
             .unwrap_or_else(random_cluster_id);

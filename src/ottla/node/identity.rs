@@ -14,6 +14,7 @@ use ottla_storage::log_dir::LogDir;
 use ottla_telemetry::problems::Problems;
 
 use super::directories::Directories;
+use super::unmounted::refuse_unmounted_dirs;
 use super::{StartError, StopChannel, hostname, names};
 use crate::config::{Bracketed, Endpoint, NodeConfig};
 use crate::metadata::{BrokerId, Publisher};
@@ -53,6 +54,8 @@ pub(super) fn complete_config(
         let id = if let Some(id) = stored_node_id(&config, fs) {
             id
         } else {
+            // The node may already have an id on the disk that is missing.
+            refuse_unmounted_dirs(std::slice::from_ref(&config.metadata_dir))?;
             let security = Security::start(&config, &Publisher::default(), &Problems::default())?;
             let join_client = JoinClient::new(&config, None);
             let id = names::run_unless_stopped(

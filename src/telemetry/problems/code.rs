@@ -391,8 +391,8 @@ codes! {
              a partition waits for it, because that can lose records that only it has";
     }
     Error {
-        /// A broker has started without a data directory, and partitions without a leader may need
-        /// the records in it.
+        /// A node has started without a data directory. Either its disk is not mounted, or
+        /// partitions without a leader may need the records in it.
         DiskMissing "disk-missing"
             "mount the disk or list its directory in --data again, and restart the node; if the disk is lost for good, give up \
              its records with `ottla partition elect`";
@@ -415,6 +415,11 @@ codes! {
         /// transaction for that long.
         ScheduleLate "schedule-late"
             "`ottla schedule describe` shows what each partition waits for";
+        /// A data directory is in use although its disk is not mounted, so mounting the disk would
+        /// hide its records.
+        DiskNotMounted "disk-not-mounted"
+            "before you mount the disk, stop the node and move the directory, as \"When a disk is not mounted\" in docs/cluster.md \
+             describes; if the disk is no longer in use, remove its line from /etc/fstab and restart the node";
     }
 }
 

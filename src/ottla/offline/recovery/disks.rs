@@ -21,7 +21,8 @@ use crate::node::directories::{
     self, QUORUM_INCARNATION_KEY, QUORUM_LOG_KEY, QUORUM_VOTER_KEY, UnfinishedOperationFlag,
     format_cluster_id,
 };
-use crate::node::{Disks, quorum};
+use crate::node::unmounted::Unmounted;
+use crate::node::{Disks, StartError, quorum};
 
 pub(super) struct StoppedNode {
     pub(super) cluster: Uuid,
@@ -38,6 +39,9 @@ pub(super) struct StoppedNode {
 
 impl StoppedNode {
     pub(super) fn open(config: &NodeConfig, disks: &Disks) -> Result<Self, RecoveryError> {
+        Unmounted::find(config, &*disks.storage)
+            .refuse_offline(&config.storage.dirs)
+            .map_err(StartError::from)?;
         let metadata = directories::metadata_dir_index(config)?;
         let cluster = directories::survey_dirs(config, &*disks.storage)?;
         let cluster =
