@@ -156,11 +156,9 @@ impl Report for Restored {
         if self.leaderless_partitions > 0 {
             writeln!(
                 out,
-                "{} of its {} partitions have no leader yet, because they wait for a broker that held their records. \
-                 Start that broker, or see `{}`.",
-                self.leaderless_partitions,
-                self.partitions,
-                command_for("topic describe", &topic, "")
+                "{} of its {} partitions have no leader yet, because they wait for a broker or a disk that held their \
+                 records. `ottla cluster health` says which, and what to do.",
+                self.leaderless_partitions, self.partitions
             )?;
         }
         Ok(())
