@@ -43,6 +43,9 @@ pub(crate) struct Directories {
     /// not have yet.
     requested: Mutex<BTreeMap<ReplicaKey, DirectoryId>>,
     hanging: Mutex<BTreeSet<DirectoryId>>,
+    /// The directories that have stalled lately, but stay online because no other broker could
+    /// take their partitions over.
+    slow: Mutex<BTreeSet<DirectoryId>>,
     /// The directories whose leaders give way. The flag spares each append the lock.
     giving_way: Mutex<BTreeSet<DirectoryId>>,
     is_any_giving_way: AtomicBool,
@@ -127,6 +130,7 @@ impl Directories {
             planned: Mutex::default(),
             requested: Mutex::default(),
             hanging: Mutex::default(),
+            slow: Mutex::default(),
             giving_way: Mutex::default(),
             is_any_giving_way: AtomicBool::new(false),
             cordoned: Mutex::default(),
@@ -189,6 +193,14 @@ impl Directories {
         let changed = known.symmetric_difference(&now).copied().collect();
         *known = now;
         changed
+    }
+
+    pub(crate) fn is_slow(&self, id: DirectoryId) -> bool {
+        self.slow.lock().contains(&id)
+    }
+
+    pub(crate) fn set_slow(&self, slow: BTreeSet<DirectoryId>) {
+        *self.slow.lock() = slow;
     }
 
     /// Whether the leaders in the directory that `home` returns give way.
@@ -322,7 +334,7 @@ impl Directories {
 
     /// Chooses a usable directory for a new log. Prefers the directory that `AlterReplicaLogDirs`
     /// requested for the replica, and otherwise takes the directory with the fewest existing and
-    /// planned logs.
+    /// planned logs. A slow directory is the last choice.
     fn choose_directory(&self, key: ReplicaKey) -> Option<DirectoryId> {
         let wished = self.requested.lock().remove(&key);
         let online = self.dirs.iter().filter(|dir| dir.failure().is_none());
@@ -339,6 +351,8 @@ impl Directories {
         let count =
             |dir: &&Arc<LogDir>| dir.log_count() + self.planned.lock().count_in_directory(dir.id());
         let chosen = usable.clone().find(|dir| Some(dir.id()) == wished);
+        let quick = usable.clone().filter(|dir| !self.is_slow(dir.id()));
+        let chosen = chosen.or_else(|| quick.min_by_key(count));
         let chosen = chosen.or_else(|| usable.min_by_key(count))?.id();
         Some(self.place_uncreated_log(key, chosen))
     }

@@ -212,6 +212,32 @@ impl Replicas {
         dir.failure().is_none() && dir.oldest_call_age() < self.storage.stall
     }
 
+    /// Whether the directory has stalled lately, and stays online nevertheless.
+    pub fn is_slow(&self, dir: &LogDir) -> bool {
+        self.directories.is_slow(dir.id())
+    }
+
+    /// Replaces the set of directories for which [`Self::is_slow`] holds.
+    pub fn set_slow(&self, slow: BTreeSet<DirectoryId>) {
+        self.directories.set_slow(slow);
+    }
+
+    /// Whether a partition with several replicas depends on the directory, because this broker's
+    /// log is in it or is just being switched to it.
+    pub fn has_replicated_partition(&self, dir: &LogDir, image: &MetadataImage) -> bool {
+        let switching = self.directory_moves.replica_switching_to_copy();
+        let is_replicated = |key: ReplicaKey| {
+            let topic = image.topics().by_id(key.topic);
+            let partition = topic.and_then(|it| it.partition(key.partition));
+            partition.is_some_and(|it| it.replicas.len() > 1)
+        };
+        self.map.all.load().iter().any(|(_, replica)| {
+            let key = replica.key();
+            (replica.directory() == Some(dir.id()) || switching == Some((key, dir.id())))
+                && is_replicated(key)
+        })
+    }
+
     pub(super) fn directory_manager(&self) -> &Arc<Directories> {
         &self.directories
     }

@@ -15,5 +15,6 @@ pub(crate) mod refused_starts;
 mod replaced_disk;
 mod settings;
 mod single;
+mod slow_disk;
 mod systemd;
 mod unmounted;

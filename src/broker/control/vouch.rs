@@ -7,6 +7,8 @@
 //! - If one directory hangs while other directories respond, only the hung directory's replicas go
 //!   offline. The broker reports these replicas to the controller as lost. Once the I/O calls
 //!   return, the broker reports the replicas' real directory again.
+//! - A directory in which every partition has one replica is only *slow* until it counts as failed.
+//!   No other broker could lead those partitions, so giving them up would only stop their readers.
 //! - The watchdog pings each core periodically, and a core counts as stalled if a ping stays
 //!   unanswered for too long. The core needs no timer for this.
 //! - After a pause of the whole process, everything would appear stalled. The watchdog then pings
@@ -37,6 +39,9 @@ const LOG_TARGET: &str = "ottla_broker::vouch";
 /// How many health checks run per stall timeout. That timeout is how long a thread or a data
 /// directory may fail to respond.
 const CHECKS_PER_STALL_TIMEOUT: u32 = 4;
+/// For how many stall timeouts a directory counts as slow after its last stall. The warning would
+/// otherwise come and go with each slow sync.
+const SLOW_FOR_STALL_TIMEOUTS: u32 = 3;
 /// How long a broker that gives way waits for its followers before it tells the controller.
 const FOLLOWER_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The value of `Pulse::ping_sent_at` when no ping is pending.
@@ -66,6 +71,8 @@ pub(crate) struct Watchdog {
     needs_fence: bool,
     /// The directories that hung at the last check, each with the age of its oldest call.
     hanging: BTreeMap<DirectoryId, Duration>,
+    /// The slow directories, each with the time of the last check that found it stalled.
+    slow: BTreeMap<DirectoryId, MonoMillis>,
     stages: Stages,
     wait: Option<FollowerWait>,
 }
@@ -131,6 +138,7 @@ impl Watchdog {
             is_responding: true,
             needs_fence: false,
             hanging: BTreeMap::new(),
+            slow: BTreeMap::new(),
             stages: Stages::new(broker.config.controller.session_timeout),
             wait: None,
         }
@@ -204,7 +212,7 @@ impl Watchdog {
             return;
         }
         let core = self.longest_stall(now, broker);
-        let is_serving = self.update_directory_health(broker);
+        let is_serving = self.update_directory_health(now, broker);
         let is_responding = core.is_none() && is_serving;
         if is_responding != self.is_responding {
             self.is_responding = is_responding;
@@ -239,25 +247,34 @@ impl Watchdog {
     }
 
     /// Checks the data directories for hung disk calls, and returns whether at least one directory
-    /// still responds. A directory goes offline temporarily once a call has hung for
-    /// `self.stall_timeout`, and permanently once it has hung for `self.failure_timeout`.
-    fn update_directory_health(&mut self, broker: &Broker) -> bool {
+    /// still serves. A directory with a replicated partition goes offline temporarily once a call
+    /// has hung for `self.stall_timeout`. Any directory goes offline permanently once a call has
+    /// hung for `self.failure_timeout`.
+    fn update_directory_health(&mut self, now: MonoMillis, broker: &Broker) -> bool {
         self.hanging.clear();
-        let mut is_any_answering = false;
-        for dir in broker.replicas.directories() {
+        let slow_for = self.stall_timeout.saturating_mul(SLOW_FOR_STALL_TIMEOUTS);
+        self.slow.retain(|_, at| now.since(*at) < slow_for);
+        let replicas = &broker.replicas;
+        let mut is_any_serving = false;
+        for dir in replicas.directories() {
             if dir.failure().is_some() {
                 continue;
             }
             let age = dir.oldest_call_age();
             if age >= self.failure_timeout {
                 dir.give_up(age);
-            } else if age >= self.stall_timeout {
+            } else if age < self.stall_timeout {
+                is_any_serving = true;
+            } else if replicas.has_replicated_partition(dir, &broker.metadata.image()) {
+                self.slow.remove(&dir.id());
                 self.hanging.insert(dir.id(), age);
             } else {
-                is_any_answering = true;
+                self.slow.insert(dir.id(), now);
+                is_any_serving = true;
             }
         }
-        is_any_answering
+        replicas.set_slow(self.slow.keys().copied().collect_tree());
+        is_any_serving
     }
 
     /// Reports the replicas in each hanging directory as lost. A directory is left out until its

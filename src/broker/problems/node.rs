@@ -30,6 +30,12 @@ pub(super) fn disk_problems(broker: &Broker, image: &MetadataImage) -> Vec<Probl
         let (code, state) = match dir.failure() {
             Some(failure) => (Code::DiskFailed, format!("has failed: {}", failure.source)),
             None if dir.is_disk_full() => (Code::DiskFull, "is full".to_owned()),
+            None if broker.replicas.is_slow(dir) => (
+                Code::DiskStalled,
+                "is very slow or hangs, so writes wait; its partitions stay online, because they \
+                 have no other replica"
+                    .to_owned(),
+            ),
             None if !broker.replicas.answers(dir) => {
                 (Code::DiskStalled, "does not respond".to_owned())
             }

@@ -282,7 +282,8 @@ keys! {
         .doc("The broker takes a data directory offline when a disk operation in it has been pending for this long.");
     pub(crate) LOG_DIR_STALL_MS = key("log.dir.stall.ms", Kind::Long).default("2000").valid(Valid::AtLeast(1))
         .doc("When a disk operation has been pending for this long, leadership moves away from its data directory until the disk \
-              responds. If a core or all directories stall, the broker asks to be fenced.");
+              responds, unless every partition there has one replica. If a core or all directories stall, the broker asks to be \
+              fenced.");
     pub(crate) LOG_DIRS = key("log.dirs", Kind::List)
         .doc("The data directories, comma-separated.");
     pub(crate) LOG_FLUSH_DIRTY_BYTES = key("log.flush.dirty.bytes", Kind::Long).default("67108864").valid(Valid::AtLeast(1))

@@ -130,9 +130,10 @@ codes! {
         /// A disk has less than 1 GiB and less than 10 % free.
         DiskLow "disk-low"
             "enlarge the disk, or lower retention.ms or retention.bytes of large topics whose oldest records nobody needs";
-        /// A disk hangs, and its replicas are offline meanwhile.
+        /// A disk hangs or is very slow. Its replicas are offline meanwhile, unless each of them is
+        /// its partition's only one.
         DiskStalled "disk-stalled"
-            "check the disk and the kernel's log; the replicas return when the disk responds";
+            "check the disk and the kernel's log; offline replicas return when the disk responds";
         /// The quorum's log has no space on this node.
         QuorumDiskFull "quorum-disk-full"
             "free some space on the disk of the quorum's log";
