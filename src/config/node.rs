@@ -360,7 +360,7 @@ impl NodeConfig {
     }
 
     /// Whether a cluster that this node creates begins with `flush.on.ack=true`. It does if the node
-    /// will have the only copy of the records, and its operator has not said when to sync them.
+    /// is the only founder, whatever its roles, and its operator has not said when to sync.
     pub fn founds_cluster_with_flush_on_ack(&self) -> bool {
         let is_alone = self.peers.len() <= 1 && self.membership.join.is_empty();
         let about_syncs = [
@@ -371,7 +371,10 @@ impl NodeConfig {
         let is_chosen = about_syncs
             .iter()
             .any(|key| self.values.text(key.name).is_some());
-        is_alone && self.roles.is_broker && !is_chosen
+        // The value of a separate controller reaches the brokers only as the cluster's.
+        let is_asked_for = !self.roles.is_broker
+            && self.values.text(broker_keys::FLUSH_ON_ACK.name) == Some("true");
+        is_alone && (!is_chosen || is_asked_for)
     }
 
     /// Returns the warnings about the configuration, apart from [`StaticConfig::ineffective`].

@@ -183,7 +183,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
         self.propose_records(&image, records).await?;
         if begins_durable {
             tracing::info!(
-                "this single node syncs each record to disk before it acknowledges it. For faster writes that a power failure can \
+                "this new cluster syncs each record to disk before it acknowledges it. For faster writes that a power failure can \
                  lose, run `ottla broker config set flush.on.ack=false`"
             );
         }

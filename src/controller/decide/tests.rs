@@ -341,7 +341,7 @@ fn the_first_controllers_min_isr_becomes_the_cluster_default() {
 }
 
 #[test]
-fn only_a_lone_broker_without_its_own_choice_founds_a_cluster_that_waits_for_the_disk() {
+fn only_a_lone_founder_without_its_own_choice_creates_a_cluster_that_waits_for_the_disk() {
     let one = "controller.quorum.voters=1@127.0.0.1:9093";
     let three = "controller.quorum.voters=1@127.0.0.1:9093,2@127.0.0.1:9094,3@127.0.0.1:9095";
     for (given, is_written) in [
@@ -349,7 +349,26 @@ fn only_a_lone_broker_without_its_own_choice_founds_a_cluster_that_waits_for_the
         (&["node.id=1", one], true),
         (&["min.insync.replicas=1", "log.flush.dirty.ms=100"], true),
         (&["node.id=1", three], false),
-        (&["node.id=1", one, "process.roles=controller"], false),
+        (&["node.id=1", one, "process.roles=controller"], true),
+        (
+            &[
+                "node.id=1",
+                one,
+                "process.roles=controller",
+                "flush.on.ack=true",
+            ],
+            true,
+        ),
+        (
+            &[
+                "node.id=1",
+                one,
+                "process.roles=controller",
+                "flush.on.ack=false",
+            ],
+            false,
+        ),
+        (&["node.id=1", three, "process.roles=controller"], false),
         (&["flush.on.ack=false"], false),
         (&["flush.on.ack=true"], false),
         (&["log.flush.interval.messages=9223372036854775807"], false),

@@ -184,7 +184,9 @@ fn a_replica_with_an_abandoned_epoch_is_not_recommended() {
     let patient = ["--config", "broker.session.timeout.ms=120000"];
     let _controller = lab.start_separate_controller(&patient);
     lab.start_all();
-    create(&lab, &[1, 2, 3], &[("min.insync.replicas", "2")]);
+    // With the default of such a cluster, one synced replica would end the wait.
+    let settings = [("min.insync.replicas", "2"), ("flush.on.ack", "false")];
+    create(&lab, &[1, 2, 3], &settings);
     lab.run("produce t", &numbers(0..10));
     let write =
         |lab: &Lab, id, value: &str| produce(&mut lab.connect(id), "t", 1, &batch(&[value]));

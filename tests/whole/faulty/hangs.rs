@@ -27,6 +27,9 @@ const LEADER: i32 = 3;
 /// log does.
 const SYNCED_OFTEN: &[(&str, &str)] = &[("flush.ms", "100")];
 
+/// A single controller would make all writes wait for the disk.
+const WITHOUT_FLUSH_ON_ACK: &[&str] = &["-c", "flush.on.ack=false"];
+
 fn start(mut lab: Lab, controller: i32, replicas: &[i32], settings: &[(&str, &str)]) -> Lab {
     lab.start_all();
     lab.let_control(controller);
@@ -224,7 +227,7 @@ fn a_leader_goes_on_serving_while_all_disks_hang() {
 #[test]
 fn a_leader_stays_readable_while_only_the_controllers_disk_works() {
     let mut lab = machines();
-    let _controller = lab.start_separate_controller(&[]);
+    let _controller = lab.start_separate_controller(WITHOUT_FLUSH_ON_ACK);
     lab.start_all();
     create(&lab, &[LEADER, 1, 2], SYNCED_OFTEN);
     lab.until_written(LEADER);
@@ -268,7 +271,7 @@ fn assert_hang_is_named(lab: &Lab) {
 #[test]
 fn a_leader_that_is_alone_in_its_isr_is_not_replaced_for_a_hang() {
     let mut lab = machines();
-    let _controller = lab.start_separate_controller(&[]);
+    let _controller = lab.start_separate_controller(WITHOUT_FLUSH_ON_ACK);
     lab.start_all();
     let settings = [SYNCED_OFTEN, &[("min.insync.replicas", "2")]].concat();
     create(&lab, &[LEADER, 2], &settings);
@@ -301,7 +304,7 @@ fn a_leader_that_is_alone_in_its_isr_is_not_replaced_for_a_hang() {
 #[test]
 fn health_names_the_hang_of_a_last_leaders_second_directory() {
     let mut lab = machines();
-    let _controller = lab.start_separate_controller(&[]);
+    let _controller = lab.start_separate_controller(WITHOUT_FLUSH_ON_ACK);
     // The metadata lie in the directory that works, and the partition in the one that hangs.
     let second = lab.path("second");
     let metadata = format!("metadata.log.dir={}", second.display());
