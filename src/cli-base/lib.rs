@@ -27,6 +27,7 @@ pub mod levels;
 pub mod login;
 pub mod output;
 pub mod patience;
+pub mod power;
 pub mod private_file;
 pub mod profile;
 pub mod registry_location;

@@ -29,6 +29,7 @@ mod membership;
 pub mod move_throttle;
 mod node;
 pub mod pattern;
+pub mod power;
 pub mod registry;
 mod remote;
 pub mod schedule;

@@ -11,6 +11,7 @@ mod host;
 mod http_listener;
 mod monitoring;
 mod names;
+mod power;
 pub(crate) mod refused_starts;
 mod replaced_disk;
 mod settings;

@@ -10,7 +10,7 @@ use ottla_telemetry::clock;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::init_producer_id::InitProducerIdRequest;
 
-use ottla_cli_base::say;
+use ottla_cli_base::{power, say};
 
 /// A topic that the broker is about to create appears within this time.
 const CREATION_WAIT: Duration = Duration::from_secs(5);
@@ -38,6 +38,7 @@ pub(super) async fn find_topic(
                     say(&format!(
                         "topic {name} did not exist, so the broker has created it (partitions: {count})"
                     ));
+                    power::review_new_topic(client, name, topic).await;
                 }
                 return Ok(metadata);
             }

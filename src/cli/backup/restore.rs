@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use ottla_cli_base::dry_run::DryRun;
 use ottla_cli_base::output::{OutputFormat, optional, print, printable};
 use ottla_cli_base::waiting::Waiting;
-use ottla_cli_base::{Reporting, say, value};
+use ottla_cli_base::{Reporting, power, say, value};
 use ottla_client::remote::Action;
 use ottla_client::{ClientError, Topics};
 use ottla_telemetry::listing::listed;
@@ -101,11 +101,12 @@ pub(super) async fn run(options: Options) -> Result<()> {
         names: std::slice::from_ref(&name),
         may_create: false,
     };
-    client
+    let topic = client
         .ask_brokers(topics, async |_, metadata| {
-            metadata.existing(&name).map(drop)
+            metadata.existing(&name).cloned()
         })
         .await?;
+    power::review_new_topic(&mut client, &name, &topic).await;
     let groups = match receipt.restored_groups.as_slice() {
         [] => String::new(),
         names => format!(", with the positions of {}", printable(&listed(names))),

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use ottla_cli_base::value::KeyValue;
-use ottla_cli_base::{Reporting, configs, say};
+use ottla_cli_base::{Reporting, configs, power, say};
 use ottla_client::{Client, Topics, message, told};
 use ottla_config::keys::topic_keys;
 use ottla_metadata::schedules;
@@ -78,10 +78,12 @@ pub(super) async fn run(mut options: Options) -> Result<()> {
         validate_only: options.dry_run,
     };
     let answer = client.call_any(&request).await?;
+    let response = answer.decode()?;
     configs::review(&options.config);
+    power::review_creation(&request, &response);
     let created = if options.dry_run { "valid" } else { "created" };
     let mut outcomes = Outcomes::default();
-    for topic in &answer.decode()?.topics {
+    for topic in &response.topics {
         match topic.error_code {
             ErrorCode::None => outcomes.done(topic.name.as_ref(), created),
             ErrorCode::TopicAlreadyExists if options.if_not_exists => {
@@ -116,9 +118,10 @@ pub(crate) async fn create_each(
         validate_only,
     };
     let answer = client.call_any(&request).await?;
-    let results = answer.decode()?.topics;
+    let response = answer.decode()?;
+    power::review_creation(&request, &response);
     let outcome = |topic: &CreatableTopic<'_>| -> Result<()> {
-        let result = results.iter().find(|it| it.name == topic.name);
+        let result = response.topics.iter().find(|it| it.name == topic.name);
         let result = result.context("the broker's answer does not mention the topic")?;
         told(result.error_code, result.error_message.as_deref())?;
         Ok(())

@@ -6,12 +6,13 @@
 use anyhow::Result;
 use ottla_client::offline::import::{Finding, ImportReport};
 use ottla_storage::LogId;
+use ottla_telemetry::listing::listed;
 
 use super::records::{KafkaMetadata, TOPIC_RESOURCE};
 use crate::config::cordon::CORDONED_LOG_DIRS;
 use crate::config::keys::{broker_keys, topic_keys};
 use crate::config::layers::MIN_INSYNC_REPLICAS;
-use crate::config::{NodeConfig, TopicConfig, registry};
+use crate::config::{Layers, NodeConfig, TopicConfig, power, registry};
 use crate::controller::command::{
     AlterConfigs, AlterResource, ConfigChange, ConfigOp, NamedResource,
 };
@@ -209,7 +210,7 @@ fn take(
 }
 
 /// Warns of what the old cluster may have had in its configuration `file`, which is not part of its
-/// metadata.
+/// metadata, and of the topics that a power failure can cost records.
 pub(crate) fn warnings(config: &NodeConfig, image: &MetadataImage, file: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     let is_set = |key: &str| {
@@ -251,5 +252,22 @@ pub(crate) fn warnings(config: &NodeConfig, image: &MetadataImage, file: &str) -
     if image.acls().iter().next().is_some() && config.security.authorizer.is_none() {
         warnings.push(format!("the ACLs are not enforced unless you start the node with authorizer.class.name, as in {file}."));
     }
+    warnings.extend(power_failure_warning(config, image));
     warnings
+}
+
+fn power_failure_warning(config: &NodeConfig, image: &MetadataImage) -> Option<String> {
+    let exposed = image.topics().iter().filter(|topic| {
+        let settings = Layers {
+            topic: image.topic_overrides(topic.id()),
+            broker: image.broker_overrides(config.node_id),
+            cluster: image.cluster_overrides(),
+            fixed: &config.values,
+        };
+        let fewest = topic.partitions().map(|(_, it)| it.replicas.len()).min();
+        !is_internal(topic.name())
+            && fewest.is_some_and(|replicas| power::can_lose_records(replicas, &settings))
+    });
+    let names: Vec<_> = exposed.map(|it| it.name()).collect();
+    (config.roles.is_broker && !names.is_empty()).then(|| power::warning(&listed(names)))
 }
