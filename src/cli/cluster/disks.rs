@@ -65,7 +65,8 @@ impl BadDirectory {
             State::Full => Problem::new(
                 Code::DiskFull,
                 format!(
-                    "the disk of {path} on broker {broker} is full: free some space, or lower the retention of its topics"
+                    "the disk of {path} on broker {broker} is full: free some space, or lower the retention of its \
+                     topics unless another program is filling the disk"
                 ),
             ),
             State::Failed => Problem::new(

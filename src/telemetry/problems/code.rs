@@ -91,7 +91,8 @@ codes! {
             "wait for the move, which `ottla reassign status` shows, or end it with `ottla reassign cancel`";
         /// A data directory takes no writes.
         DiskFull "disk-full"
-            "free some space, or lower retention.ms or retention.bytes of large topics whose oldest records nobody needs";
+            "free some space, or lower retention.ms or retention.bytes of large topics whose oldest records nobody needs; if \
+             another program fills the disk, first stop it and free a megabyte, because retention needs some space too";
         /// A data directory is offline after an I/O error.
         DiskFailed "disk-failed"
             "repair or replace the disk, and restart the broker";

@@ -49,7 +49,8 @@ fn a_disk_that_fills_up_hangs_or_fails_is_reported_until_it_works_again() {
         lab.until_problem("disk-low", "directory:/b");
         data.limit_space(Some(0));
         write();
-        lab.until_problem("disk-full", "directory:/b");
+        let full = lab.until_problem("disk-full", "directory:/b");
+        assert!(full.to_string().contains("another program"), "{full}");
         data.limit_space(None);
         lab.until_cured("disk-full");
         lab.until_cured("disk-low");
