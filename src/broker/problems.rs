@@ -52,7 +52,7 @@ impl Broker {
     /// not call it on a data core.
     pub fn problems(&self) -> Listing {
         let mut found = node::disk_problems(self, &self.metadata.image());
-        found.extend(node::records_set_aside_problem(self));
+        found.extend(node::records_set_aside_problems(self));
         let mut checks = self.problem_checks.lock();
         let image = self.metadata.image();
         let is_controller = self.confirmed_quorum_leader() == Some(node_id(self.id));

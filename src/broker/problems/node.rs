@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ottla_metadata::ids::Location;
 use ottla_metadata::{MetadataImage, PartitionIndex, TopicId};
-use ottla_storage::log_dir::{LogDir, NotedOffsets};
+use ottla_storage::log_dir::{LogDir, NotedOffsets, NotedRecords};
 use ottla_telemetry::clock;
 use ottla_telemetry::facts::{descriptor_problem, open_descriptors, space_problem};
 use ottla_telemetry::listing::listed;
@@ -148,13 +148,37 @@ pub(super) fn logs_in_doubt_problem(broker: &Broker, image: &MetadataImage) -> O
     )
 }
 
-/// This blocks on the disks. A deleted topic counts until it is purged, because it can be restored.
-pub(super) fn records_set_aside_problem(broker: &Broker) -> Option<Problem> {
+/// This blocks on the disks.
+pub(super) fn records_set_aside_problems(broker: &Broker) -> Vec<Problem> {
     let image = broker.metadata.image();
     let directories = broker.replicas.directories().iter();
-    let noted = directories
+    let (whole_logs, ends): (Vec<_>, Vec<_>) = directories
         .filter(|dir| broker.replicas.answers(dir))
-        .flat_map(|dir| dir.noted_records());
+        .flat_map(|dir| dir.noted_records())
+        .partition(|it| it.is_whole_log);
+    let of_ends = set_aside_problem(
+        &image,
+        &ends,
+        "an election may have left out acknowledged records, which this broker has set aside",
+    );
+    let of_whole_logs = set_aside_problem(
+        &image,
+        &whole_logs,
+        "this broker has kept whole logs from before an election, which it could not compare with \
+         the leaders' logs; the topics may well have all of their records",
+    );
+    let of_whole_logs = of_whole_logs.map(|it| {
+        it.with_cure(
+            "compare the last records of each log with its topic, produce only those that the \
+             topic lacks, and then remove the directory; see \"Records were set aside\" in \
+             docs/disks.md",
+        )
+    });
+    of_ends.into_iter().chain(of_whole_logs).collect()
+}
+
+/// A deleted topic counts until it is purged, because it can be restored.
+fn set_aside_problem(image: &MetadataImage, noted: &[NotedRecords], what: &str) -> Option<Problem> {
     let mut names = Vec::new();
     let mut places = Vec::new();
     for records in noted {
@@ -174,10 +198,7 @@ pub(super) fn records_set_aside_problem(broker: &Broker) -> Option<Problem> {
         return None;
     }
     names.dedup();
-    let message = format!(
-        "an election may have left out acknowledged records, which this broker has set aside: {}",
-        listed(places)
-    );
+    let message = format!("{what}: {}", listed(places));
     Some(Problem::new(Code::RecordsSetAside, message).affecting("partition", names))
 }
 

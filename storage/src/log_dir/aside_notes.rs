@@ -18,6 +18,8 @@ pub struct NotedRecords {
     pub offsets: NotedOffsets,
     /// The subdirectory that has their files: the log's own, or a stray log's.
     pub dir: PathBuf,
+    /// Whether the whole log was set aside, and not only the end that its leader lacked.
+    pub is_whole_log: bool,
 }
 
 impl LogDir {
@@ -42,10 +44,15 @@ impl LogDir {
         }
         let found = notes.into_iter().filter_map(|note| {
             let strays = strays.get(&note.key).map_or(&[][..], Vec::as_slice);
+            let after_truncation = self.dir_with_noted_files(note, strays);
+            let is_whole_log = after_truncation.is_none();
+            // A whole log keeps the names of its files. Its directory is the latest stray one.
+            let exists = |dir: &&PathBuf| self.directory.fs.list(dir).is_ok();
             Some(NotedRecords {
                 key: note.key,
                 offsets: note.offsets,
-                dir: self.dir_with_noted_files(note, strays)?,
+                dir: after_truncation.or_else(|| strays.iter().rfind(exists).cloned())?,
+                is_whole_log,
             })
         });
         found.collect()
@@ -62,9 +69,6 @@ impl LogDir {
             let name = names::log_dir_name(&state.topic, note.key.partition);
             self.path().join(name)
         });
-        let after_truncation = own.iter().chain(strays).find(has_files);
-        // A whole log keeps the names of its files. Its directory is the latest stray one.
-        let whole = || strays.iter().rfind(|dir| fs.list(dir).is_ok());
-        after_truncation.or_else(whole).cloned()
+        own.iter().chain(strays).find(has_files).cloned()
     }
 }

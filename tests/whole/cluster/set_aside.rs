@@ -49,9 +49,9 @@ fn until_led_by(lab: &Lab, leader: i32) {
     }
 }
 
-#[test]
-fn the_manuals_commands_bring_back_the_records_that_an_election_left_out() {
-    let mut lab = Lab::start_three();
+/// Elects a replica that lacks records, while the complete one is down. Returns the brokers of the
+/// complete and the elected replica, and the records that are left out.
+fn elect_stale_replica(lab: &mut Lab) -> (i32, i32, Vec<Value>) {
     lab.run("topic create orders -p 1 -r 2 -c min.insync.replicas=1", "");
     lab.run("produce orders", "a\nb\nc\n");
     let replicas = lab.shown(1, "orders").unwrap().replicas;
@@ -59,18 +59,45 @@ fn the_manuals_commands_bring_back_the_records_that_an_election_left_out() {
     let stale = replicas[1];
     lab.stop(stale);
     lab.run("produce orders --input json", LEFT_OUT);
-    let left_out = later_records(&lab);
+    let left_out = later_records(lab);
     assert_eq!(left_out.len(), 3);
     lab.kill(complete);
     lab.spawn(stale);
     lab.until_serves(stale);
-    until_led_by(&lab, -1);
+    until_led_by(lab, -1);
     lab.run(
         &format!("partition elect orders -p 0 --replica {stale} --yes"),
         "",
     );
-    until_led_by(&lab, stale);
+    until_led_by(lab, stale);
+    (complete, stale, left_out)
+}
 
+/// Health called all records of such a log left out, and advised producing them again.
+#[test]
+fn a_whole_log_is_to_be_compared_with_its_topic_first() {
+    let mut lab = Lab::start_three();
+    let (_, stale, _) = elect_stale_replica(&mut lab);
+    lab.run("topic alter orders -r 1", "");
+    until("the elected replica is the only one", || {
+        let shown = lab.shown(stale, "orders");
+        shown.is_some_and(|it| it.replicas == [stale])
+    });
+    lab.start_all();
+    let problem = lab.until_problem("records-set-aside", "partition:orders-0");
+    for words in [
+        "kept whole logs",
+        "-stray",
+        "only those that the topic lacks",
+    ] {
+        assert!(problem.to_string().contains(words), "{problem}");
+    }
+}
+
+#[test]
+fn the_manuals_commands_bring_back_the_records_that_an_election_left_out() {
+    let mut lab = Lab::start_three();
+    let (complete, _, left_out) = elect_stale_replica(&mut lab);
     lab.start_all();
     lab.until_problem("records-set-aside", "partition:orders-0");
     until("both replicas are in sync", || {
