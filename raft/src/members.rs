@@ -280,7 +280,8 @@ pub fn describe_missing(metrics: &Metrics, seen: &[Seen]) -> Option<String> {
         return Some(
             "this node's disk is new to the quorum, and no leader has admitted the node yet. To elect a leader, a \
              majority of the voters must run with their original data. Below feature level 9, --peers of every node must \
-             also name this node. If this node was decommissioned, run `ottla broker recommission`"
+             also name this node. If this node has run before, check that --data (log.dirs) names the directories of its last \
+             run. If it was decommissioned, run `ottla broker recommission`"
                 .to_owned(),
         );
     }
@@ -302,7 +303,9 @@ fn explain_missing_majority(
         let answer = seen.iter().find(|seen| seen.node == *node);
         match answer.map(|answer| answer.member.directory == voter.directory) {
             Some(true) => None,
-            Some(false) => Some(format!("node {node} runs with a new or emptied disk")),
+            Some(false) => Some(format!(
+                "node {node} runs with another data directory, or an emptied one"
+            )),
             None => Some(format!("node {node} does not answer")),
         }
     });
@@ -310,10 +313,11 @@ fn explain_missing_majority(
     let needed = set.len() / 2 + 1;
     (set.len() - missing.len() < needed).then(|| {
         format!(
-            "the quorum has no leader: {needed} of its {} voters must run with their original data, but {}. Start the \
-             nodes that are down, check the network between the nodes, and restore the data of any replaced disk",
+            "the quorum has no leader: {needed} of its {} voters must run with the data that they last voted with, but {}. \
+             Start the nodes that are down, and check the network between the nodes. If a node has lately run with another \
+             --data (log.dirs), even by mistake, start it with that again, because the newest records are there",
             set.len(),
-            missing.join(", ")
+            missing.join("; ")
         )
     })
 }
@@ -506,7 +510,9 @@ mod tests {
         )
         .unwrap();
         assert!(said.contains("2 of its 3 voters"), "{said}");
-        let missing = "node 1 runs with a new or emptied disk, node 2 does not answer.";
+        let missing =
+            "node 1 runs with another data directory, or an emptied one; node 2 does not answer.";
+        assert!(said.contains("another --data (log.dirs)"), "{said}");
         assert!(said.contains(missing), "{said}");
         // A node with a wiped disk knows no voters.
         let wiped =
