@@ -53,6 +53,9 @@ pub struct Leaving {
     pub votes: BTreeSet<NodeId>,
     /// The nodes that must leave the membership altogether.
     pub members: BTreeSet<NodeId>,
+    /// The nodes of `votes` that run and still have replicas to give away. Such a node keeps its
+    /// vote if the quorum would tolerate fewer failures without it.
+    pub still_moving: BTreeSet<NodeId>,
 }
 
 impl Leaving {
@@ -111,8 +114,8 @@ pub fn next_change(
 }
 
 /// Returns the change that demotes the voters in `leaving`. To keep the number of voters odd, it
-/// may promote or demote one more node. Returns `None` if no voter is leaving, if the leader itself
-/// is leaving, or if too few voters are healthy to commit the change.
+/// may promote or demote one more node. Returns `None` if no voter has to leave yet, if the leader
+/// itself is leaving, or if too few voters are healthy to commit the change.
 fn plan_demotion_of_leaving_voters(
     metrics: &Metrics,
     seen: &[Seen],
@@ -127,14 +130,20 @@ fn plan_demotion_of_leaving_voters(
     }
     if after.len() % 2 == 0 {
         let ready = promotable_observers(metrics, seen, leaving);
-        let count = after.len();
-        if !ready.is_empty() {
-            after = choose_voters(after, &ready, count + 1, racks);
-        } else if count > 2 {
-            after = spreading.without_spare_voter(metrics, &after, racks);
-        }
+        let count = after.len() + 1;
+        after = choose_voters(after, &ready, count, racks);
     }
-    has_joint_majority(metrics, &after).then_some(Change::FewerVotes(after))
+    let mut lingering = Vec::from_iter(voters());
+    lingering.retain(|node| leaving.still_moving.contains(node) && !after.contains(node));
+    // A voter that makes the number even only adds a node that can fail.
+    let possible = (after.len() + lingering.len()).min(metrics.voters.len());
+    let odd = possible - usize::from(possible % 2 == 0);
+    after = choose_voters(after, &lingering, odd, racks);
+    if after.len() % 2 == 0 && after.len() > 2 {
+        after = spreading.without_spare_voter(metrics, &after, racks);
+    }
+    let is_change = !after.iter().copied().eq(voters());
+    (is_change && has_joint_majority(metrics, &after)).then_some(Change::FewerVotes(after))
 }
 
 /// Whether a majority of the current voters has responded recently, and also a majority of `after`,
@@ -605,6 +614,7 @@ mod tests {
         Leaving {
             votes: nodes(votes),
             members: nodes(members),
+            still_moving: BTreeSet::new(),
         }
     }
 
@@ -654,6 +664,46 @@ mod tests {
         let mut metrics = leader_metrics(3);
         mark_unresponsive(&mut metrics, 2);
         assert_eq!(after(&metrics, &[3]), None);
+    }
+
+    /// Regression: one of three nodes gave up its vote when its decommission began, so the loss of
+    /// another one stopped the quorum for as long as the replicas moved.
+    #[test]
+    fn a_voter_whose_replicas_still_move_stays_if_the_quorum_needs_it() {
+        type Ids = &'static [u64];
+        // The number of voters and of observers, the leaving nodes, those of them that still move,
+        // and the next voters.
+        let table: [(u8, u8, Ids, Ids, Ids); 11] = [
+            (3, 0, &[3], &[3], &[]),
+            (3, 0, &[3], &[], &[1, 2]),
+            (3, 1, &[3], &[3], &[1, 2, 4]),
+            (3, 0, &[2, 3], &[2, 3], &[]),
+            (3, 0, &[2, 3], &[3], &[1]),
+            (5, 0, &[5], &[5], &[]),
+            (5, 0, &[4, 5], &[4, 5], &[]),
+            (5, 0, &[4, 5], &[5], &[1, 2, 3]),
+            (4, 0, &[4], &[4], &[1, 2, 3]),
+            (4, 1, &[3, 4], &[3, 4], &[1, 2, 5]),
+            (2, 0, &[2], &[2], &[1]),
+        ];
+        for (voter_count, observer_count, votes, moving, expected) in table {
+            let count = voter_count + observer_count;
+            let (metrics, _) = seats::tests::healthy_cluster(voter_count.into(), count);
+            let seen = (1..=count).map(|it| reachable_node_with_disk(it.into(), it));
+            let leaving = Leaving {
+                still_moving: seats::tests::node_ids(moving),
+                ..leaving_nodes(votes, &[])
+            };
+            let change = next_change(
+                &metrics,
+                &Vec::from_iter(seen),
+                &leaving,
+                &BTreeMap::new(),
+                &Spreading::default(),
+            );
+            let expected = (!expected.is_empty()).then(|| demotion_of_all_except(expected));
+            assert_eq!(change, expected, "{voter_count} voters, {leaving:?}");
+        }
     }
 
     #[test]

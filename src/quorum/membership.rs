@@ -9,7 +9,7 @@ mod admission;
 mod orders;
 mod registry;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
@@ -49,6 +49,9 @@ const CHECKS_PER_WARNING: u32 = 20;
 /// How long the leader remembers a node's request to join. A node that has not been admitted yet
 /// repeats its request within this time.
 const JOIN_REQUEST_TTL: Duration = Duration::from_secs(3);
+/// A node that is being decommissioned loses its vote once it has been silent for this long, even
+/// if it still has replicas. An election or a quick restart takes less time.
+const LEAVING_VOTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state of the task that maintains the quorum's membership. The handlers of join requests and
 /// of voter changes share it.
@@ -163,7 +166,17 @@ impl MembershipManager {
         }
         let (mut seating, spreading) = self.voter_selection_input();
         if let Some(registry) = &self.registry {
-            seating.dead = leader_state.detect_dead_nodes(&metrics, &seen, registry);
+            let silences = leader_state.measure_silences(&metrics, &seen, registry);
+            for (node, silence) in silences {
+                if silence >= registry.replace_after {
+                    seating.dead.insert(node);
+                } else if silence < LEAVING_VOTER_TIMEOUT
+                    && seating.leaving.votes.contains(&node)
+                    && registry.has_replicas(node)
+                {
+                    seating.leaving.still_moving.insert(node);
+                }
+            }
             if let Some(node) = registry.mark_dead_nodes_as_leaving(&metrics, &mut seating) {
                 // Ignore a failure to remove the node's record, because the next check tries again.
                 drop(self.alter_nodes(AlterNodes::Forget(node)).await);
@@ -336,14 +349,14 @@ impl MembershipManager {
 }
 
 impl LeaderState {
-    /// Returns the nodes that have not answered the leader for `registry.replace_after`. Besides
-    /// the quorum's members, this considers nodes that only have a record in the metadata.
-    fn detect_dead_nodes(
+    /// Returns how long each node has not answered the leader. Besides the quorum's members, this
+    /// considers nodes that only have a record in the metadata.
+    fn measure_silences(
         &mut self,
         metrics: &Metrics,
         seen: &[Seen],
         registry: &NodeRegistry,
-    ) -> BTreeSet<NodeId> {
+    ) -> Vec<(NodeId, Duration)> {
         let before = std::mem::take(&mut self.known_since);
         let now = Instant::now();
         let nodes = metrics.replicas.keys().copied().chain(registry.nodes());
@@ -358,11 +371,12 @@ impl LeaderState {
             .filter(|seen| metrics.voters.get(&seen.node) != Some(&seen.member));
         self.known_since
             .extend(arriving.map(|seen| (seen.node, now)));
-        let dead = self.known_since.iter().filter(|(node, since)| {
+        let silences = self.known_since.iter().map(|(node, since)| {
             let answered = metrics.replicas.get(node).and_then(|it| it.since_answer);
-            answered.unwrap_or(Duration::MAX).min(since.elapsed()) >= registry.replace_after
+            let silence = answered.unwrap_or(Duration::MAX).min(since.elapsed());
+            (*node, silence)
         });
-        dead.map(|(node, _)| *node).collect_tree()
+        silences.collect()
     }
 }
 

@@ -88,7 +88,8 @@ fn new_dependencies(layout: &Layout, targets: &[Target]) -> Vec<String> {
     warnings
 }
 
-/// The warning, if the quorum depends on a node or a rack only after `leaving` has left.
+/// The warning, if the quorum depends on a node or a rack only after `leaving` has given up its
+/// vote.
 pub(super) fn of_departure(nodes: &[Position], voters: &[i32], leaving: i32) -> Option<String> {
     let racks = racks(nodes.iter().map(|it| (it.node, &it.rack)));
     let fatal = |voters: &[i32]| {
@@ -100,11 +101,18 @@ pub(super) fn of_departure(nodes: &[Position], voters: &[i32], leaving: i32) -> 
             .collect::<Vec<_>>()
     };
     let before = fatal(voters);
-    let mut after = fatal(&voters_without(nodes, voters, leaving));
+    let remaining = voters_without(nodes, voters, leaving);
+    let mut after = fatal(&remaining);
     after.retain(|loss| before.iter().all(|it| it.kind() != loss.kind()));
+    let is_running = nodes.iter().any(|it| it.node == leaving && it.may_vote);
+    let when = if is_running && voters.len() % 2 == 1 && remaining.len() < voters.len() {
+        format!("once the replicas of broker {leaving} have moved")
+    } else {
+        "from the start of the decommission".to_owned()
+    };
     let losses = printable(&listed(&after));
     (!after.is_empty())
-        .then(|| format!("after this change, the quorum would stop without any one of: {losses}"))
+        .then(|| format!("{when}, the quorum would stop without any one of: {losses}"))
 }
 
 /// The voters that the leader can choose at best. It keeps their number odd where it can.
@@ -204,6 +212,20 @@ mod tests {
             let warning = of_departure(&nodes(racks), &voters, leaving);
             let losses = warning.as_deref().and_then(|it| it.rsplit(": ").next());
             assert_eq!(losses, expected, "{racks}");
+        }
+    }
+
+    #[test]
+    fn the_warning_says_when_the_vote_is_given_up() {
+        for (racks, is_running, expected) in [
+            ("aaa", true, "once the replicas of broker 3 have moved,"),
+            ("aaa", false, "from the start of the decommission,"),
+            ("abcab", true, "from the start of the decommission,"),
+        ] {
+            let mut nodes = nodes(racks);
+            nodes[2].may_vote = is_running;
+            let warning = of_departure(&nodes, &[1, 2, 3], 3).unwrap();
+            assert!(warning.starts_with(expected), "{warning}");
         }
     }
 }

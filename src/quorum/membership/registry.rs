@@ -14,7 +14,7 @@ use ottla_raft::{Metrics, NodeId};
 
 use super::MembershipManager;
 use crate::join_request::JoiningNode;
-use crate::node_id;
+use crate::{broker_id, node_id};
 
 /// Access to the node records: they are read from `metadata`, and changed through `controller`.
 pub struct NodeRegistry {
@@ -40,6 +40,10 @@ impl NodeRegistry {
             .nodes()
             .map(|(id, _)| node_id(id))
             .collect()
+    }
+
+    pub(super) fn has_replicas(&self, node: NodeId) -> bool {
+        broker_id(node).is_some_and(|id| self.metadata.load().has_any_replica(id))
     }
 
     pub(super) fn voter_selection_input(&self) -> (Seating, Spreading) {

@@ -1,7 +1,9 @@
 //! A node that leaves the cluster for good, and one that only gives its leaderships away.
 
 use std::io::{BufRead as _, BufReader};
+use std::time::Duration;
 
+use ottla::clock::mono;
 use serde_json::Value;
 
 use crate::lab::run::{finish, run_against};
@@ -36,6 +38,48 @@ fn the_controller_is_decommissioned_and_comes_back_when_it_is_let_in() {
     lab.start_all();
     lab.until_live(&[1, 2, 3]);
     until("it votes again", || lab.voters().len() == 3);
+}
+
+/// The node gave up its vote at once. The death of another one then stopped the quorum, and with it
+/// the elections and `broker recommission`.
+#[test]
+fn a_leaving_node_votes_while_it_has_replicas_and_answers() {
+    const DECOMMISSION: &str = "broker decommission 3 --yes --throttle 1KiB";
+    let mut lab = Lab::start_three();
+    lab.until_live(&[1, 2, 3]);
+    lab.run("topic create t -p 3 -r 2 -c min.insync.replicas=1", "");
+    let lines = ("x".repeat(1000) + "\n").repeat(3000);
+    for partition in 0..3 {
+        lab.run(&format!("produce t -p {partition}"), &lines);
+    }
+    // The next leader of the quorum has not heard from node 3 when it first checks the voters.
+    lab.run("quorum transfer 3", "");
+    let begun = lab.try_run(DECOMMISSION, "");
+    begun.succeeded();
+    until("another node is the controller", || {
+        [1, 2].contains(&lab.cluster(1).0)
+    });
+    let elected = mono();
+    until("the controller has checked the voters", || {
+        mono().since(elected) > Duration::from_secs(1)
+    });
+    assert_eq!(lab.voters().len(), 3);
+    let warning = "once the replicas of broker 3 have moved, the quorum would stop";
+    assert!(begun.stderr().contains(warning), "{}", begun.stderr());
+
+    lab.kill(1);
+    lab.until_live(&[2, 3]);
+    for partition in 0..3 {
+        lab.run(&format!("produce t -p {partition}"), "more\n");
+    }
+    lab.run("broker recommission 3", "");
+
+    lab.start_all();
+    lab.until_live(&[1, 2, 3]);
+    lab.run(DECOMMISSION, "");
+    lab.kill(3);
+    until("the silent node has no vote", || lab.voters().len() == 2);
+    assert_ne!(lab.json("broker list")["brokers"][2]["replicas"], 0);
 }
 
 /// The broker that left kept its rate, and the command waited for ever if that broker was its only
@@ -91,7 +135,6 @@ fn a_restarted_node_catches_up_during_a_throttled_decommission() {
     until("both partitions of node 3 move", || moves(&lab) == 2);
 
     lab.stop(2);
-    // Check this first: the quorum needs node 2, and the count rises to 3 once it has no leader.
     until("both replicas of node 2 lag", || lagging(&lab) == 2);
     fill(&lab);
     lab.start_all();
