@@ -15,6 +15,7 @@ use ottla_wire::messages::incremental_alter_configs::{
 };
 use serde::Serialize;
 
+use crate::failover::has_lost_controller;
 use crate::output::optional;
 use crate::value::KeyValue;
 use crate::waiting::Waiting;
@@ -340,11 +341,7 @@ pub async fn alter(
         let message = refused.error_message.as_deref();
         let message = message.unwrap_or_else(|| refused.error_code.message());
         // Setting or removing a value twice does no harm, so an unknown outcome is retried too.
-        let has_lost_controller = matches!(
-            refused.error_code,
-            ErrorCode::NotController | ErrorCode::RequestTimedOut
-        );
-        if !(has_lost_controller && waiting.pause(message).await) {
+        if !(has_lost_controller(refused.error_code) && waiting.pause(message).await) {
             let whose = format!("{subject} {}", refused.resource_name);
             bail!(Refused {
                 code: refused.error_code,

@@ -21,6 +21,7 @@ pub mod dry_run;
 pub mod embedded;
 pub mod extent;
 pub mod facts;
+pub mod failover;
 pub mod input_file;
 pub mod inspect;
 pub mod levels;

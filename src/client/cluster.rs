@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use ottla_wire::messages::describe_cluster::DescribeClusterRequest;
 
-use super::Client;
 use super::error::ClientError;
+use super::{Client, Link, Topics};
 
 #[derive(Clone, Debug)]
 pub struct Cluster {
@@ -32,6 +32,30 @@ impl Client {
         let others = self.brokers.iter().filter(|(id, _)| **id != leaving);
         let others = others.map(|(_, link)| Arc::clone(link));
         self.bootstrap.splice(..0, others);
+    }
+
+    /// Asks for the brokers unless some are known, so that [`Self::turn_to_next_broker`] has a
+    /// choice.
+    pub async fn learn_brokers(&mut self) -> Result<(), ClientError> {
+        if self.brokers.is_empty() {
+            self.first_metadata(Topics::NONE).await?;
+        }
+        Ok(())
+    }
+
+    /// From now on, asks the broker of the last request only after all other bootstrap addresses
+    /// and all other brokers of the last metadata.
+    pub fn turn_to_next_broker(&mut self) {
+        let mut links = Vec::<Arc<Link>>::new();
+        for link in self.bootstrap.iter().chain(self.brokers.values()) {
+            if links.iter().all(|it| it.address() != link.address()) {
+                links.push(Arc::clone(link));
+            }
+        }
+        if !links.is_empty() {
+            links.rotate_left(1);
+        }
+        self.bootstrap = links;
     }
 
     pub async fn cluster(&mut self) -> Result<Cluster, ClientError> {

@@ -11,6 +11,7 @@ mod damaged_metadata;
 mod elections;
 mod fetchers;
 mod handover;
+mod interruptions;
 mod joining;
 mod kept;
 mod leaving;

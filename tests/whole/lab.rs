@@ -15,6 +15,7 @@ pub(crate) mod records;
 pub(crate) mod run;
 pub(crate) mod secured;
 pub(crate) mod transaction;
+pub(crate) mod trap;
 mod wait;
 
 use std::fs;

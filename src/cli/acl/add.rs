@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result};
 use ottla_cli_base::Reporting;
 use ottla_cli_base::confirm::Consent;
 use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::failover::repeat_if_interrupted;
 use ottla_cli_base::output::print;
 use ottla_client::{Client, told};
 use ottla_metadata::acl::Acl;
@@ -54,10 +55,13 @@ pub(crate) async fn create(client: &mut Client, acls: &[Acl]) -> Result<()> {
     let request = CreateAclsRequest {
         creations: creations.collect(),
     };
-    let answer = client.call_any(&request).await?;
-    for (acl, result) in acls.iter().zip(&answer.decode()?.results) {
-        told(result.error_code, result.error_message.as_deref())
-            .with_context(|| format!("cannot add \"{acl}\""))?;
-    }
-    Ok(())
+    repeat_if_interrupted(client, async |client| {
+        let answer = client.call_any(&request).await?;
+        for (acl, result) in acls.iter().zip(&answer.decode()?.results) {
+            told(result.error_code, result.error_message.as_deref())
+                .with_context(|| format!("cannot add \"{acl}\""))?;
+        }
+        Ok(())
+    })
+    .await
 }

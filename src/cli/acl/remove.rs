@@ -3,6 +3,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::failover::repeat_if_interrupted;
 use ottla_cli_base::output::{Report as _, print};
 use ottla_cli_base::{Reporting, confirm, consequences};
 use ottla_client::{Client, told};
@@ -91,13 +92,16 @@ pub(crate) async fn remove(client: &mut Client, acls: &[Acl]) -> Result<()> {
     let request = DeleteAclsRequest {
         filters: filters.collect(),
     };
-    let answer = client.call_any(&request).await?;
-    for (acl, result) in acls.iter().zip(&answer.decode()?.filter_results) {
-        let what = || format!("cannot remove \"{acl}\"");
-        told(result.error_code, result.error_message.as_deref()).with_context(what)?;
-        for matched in &result.matching_acls {
-            told(matched.error_code, matched.error_message.as_deref()).with_context(what)?;
+    repeat_if_interrupted(client, async |client| {
+        let answer = client.call_any(&request).await?;
+        for (acl, result) in acls.iter().zip(&answer.decode()?.filter_results) {
+            let what = || format!("cannot remove \"{acl}\"");
+            told(result.error_code, result.error_message.as_deref()).with_context(what)?;
+            for matched in &result.matching_acls {
+                told(matched.error_code, matched.error_message.as_deref()).with_context(what)?;
+            }
         }
-    }
-    Ok(())
+        Ok(())
+    })
+    .await
 }

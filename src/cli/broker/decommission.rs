@@ -2,11 +2,14 @@
 //!
 //! The controller does all the work, even if this command exits. `recommission` cancels the removal
 //! while the broker is still registered, and afterwards allows the broker to join again.
+//!
+//! Every step can be repeated, so the command outlasts the broker that it talks to.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
 use ottla_cli_base::dry_run::DryRun;
+use ottla_cli_base::failover::{is_interruption, repeat_if_interrupted};
 use ottla_cli_base::output::OutputFormat;
 use ottla_cli_base::{Connect, confirm, say, value};
 use ottla_client::{Client, Cluster};
@@ -42,37 +45,62 @@ pub(crate) struct Options {
     connect: Connect,
 }
 
+/// What the command finds before it changes anything.
+struct Start {
+    has_begun: bool,
+    has_left: bool,
+    /// An earlier run of this command has left a throttle for this run to remove.
+    was_throttled: bool,
+    /// The topics whose throttle is older than the decommission, and stays.
+    kept: BTreeSet<String>,
+}
+
+impl Start {
+    async fn query(client: &mut Client, options: &Options) -> Result<Self> {
+        let id = options.broker;
+        let has_begun = assignments::is_decommissioned(client, id).await?;
+        let was_throttled = has_begun && is_limited(client, id).await?;
+        let mut kept = BTreeSet::new();
+        if options.throttle.is_some() && !was_throttled {
+            kept = wholly_throttled(client).await?;
+            // Decommissions that overlap share one throttle, which the last of them removes.
+            let cluster = client.cluster().await?;
+            let leaving = assignments::leaving(client, &cluster).await?;
+            if leaving.iter().any(|other| *other != id) {
+                kept.clear();
+            }
+        }
+        Ok(Self {
+            has_begun,
+            has_left: has_begun && !is_registered(&client.cluster().await?, id),
+            was_throttled,
+            kept,
+        })
+    }
+}
+
 pub(super) async fn run(options: Options) -> Result<()> {
     let id = options.broker;
-    let mut client = options.connect.client()?;
-    let has_begun = assignments::is_decommissioned(&mut client, id).await?;
-    // An earlier run of this command may have left a throttle for this run to remove.
-    let was_throttled = has_begun && is_limited(&mut client, id).await?;
-    let is_throttled = was_throttled || options.throttle.is_some();
-    let mut kept = BTreeSet::new();
-    if is_throttled && !was_throttled {
-        kept = wholly_throttled(&mut client).await?;
-        // Decommissions that overlap share one throttle, which the last of them removes.
-        let cluster = client.cluster().await?;
-        let leaving = assignments::leaving(&mut client, &cluster).await?;
-        if leaving.iter().any(|other| *other != id) {
-            kept.clear();
-        }
-    }
+    let client = &mut options.connect.client()?;
+    let start = repeat_if_interrupted(client, async |it| Start::query(it, &options).await).await?;
+    let is_throttled = start.was_throttled || options.throttle.is_some();
     let finished = Finished::Departure {
         broker: id,
-        kept: &kept,
+        kept: &start.kept,
     };
-    if has_begun && !is_registered(&client.cluster().await?, id) {
+    let remove_throttle = async |it: &mut Client| unthrottle(it, finished).await;
+    if start.has_left {
         say(&format!("broker {id} has left the cluster already"));
-        if was_throttled && !options.dry_run.is_on {
-            unthrottle(&mut client, finished).await?;
+        if start.was_throttled && !options.dry_run.is_on {
+            repeat_if_interrupted(client, &remove_throttle).await?;
         }
         return Ok(());
     }
-    let (topics, summary) = plan_without(&mut client, id, options.throttle, options.force).await?;
+    let plan = async |it: &mut Client| plan_without(it, id, options.throttle, options.force).await;
+    let (topics, summary) = repeat_if_interrupted(client, plan).await?;
     if options.dry_run.is_on {
-        assignments::validate(&mut client, &[id], Some("none")).await?;
+        let validate = async |it: &mut Client| assignments::validate(it, &[id], Some("none")).await;
+        repeat_if_interrupted(client, validate).await?;
         let change = format!("take broker {id} out of the cluster: {summary}");
         return options.dry_run.would_succeed(&change, OutputFormat::Table);
     }
@@ -83,26 +111,17 @@ pub(super) async fn run(options: Options) -> Result<()> {
         )?;
     }
     client.avoid(id);
-    let ends_by_itself = throttle_ends_by_itself(&mut client).await?;
-    if let Some(rate) = options.throttle {
-        throttle_topics(&mut client, &topics, rate).await?;
-    }
-    if let Err(refusal) = assignments::set(&mut client, &[id], Some("none")).await {
-        if options.throttle.is_some() {
-            unthrottle(&mut client, finished).await?;
-        }
-        return Err(refusal);
-    }
-    if ends_by_itself && let Some(rate) = options.throttle {
-        throttle_topics(&mut client, &topics, rate).await?;
-    }
+    let ends_by_itself = repeat_if_interrupted(client, async |it| {
+        begin(it, &options, &start, &topics, finished).await
+    })
+    .await?;
     say(&format!(
         "the replicas of broker {id} are moving to other brokers: {summary}"
     ));
     if options.wait {
-        let end = wait(&mut client, id).await?;
+        let end = wait(client, id).await?;
         if is_throttled {
-            unthrottle(&mut client, finished).await?;
+            repeat_if_interrupted(client, &remove_throttle).await?;
         }
         if end == End::Cancelled {
             bail!(
@@ -110,7 +129,7 @@ pub(super) async fn run(options: Options) -> Result<()> {
                  `ottla reassign status` shows the moves that continue"
             );
         }
-        let advice = if crate::topic::restorable(&mut client)
+        let advice = if crate::topic::restorable(client)
             .await
             .is_ok_and(|it| it.is_empty())
         {
@@ -127,6 +146,39 @@ pub(super) async fn run(options: Options) -> Result<()> {
         ));
     }
     Ok(())
+}
+
+/// Sets the throttle and starts the decommission. Returns whether the controller removes the
+/// throttle by itself.
+async fn begin(
+    client: &mut Client,
+    options: &Options,
+    start: &Start,
+    topics: &BTreeSet<String>,
+    finished: Finished<'_>,
+) -> Result<bool> {
+    let id = options.broker;
+    let ends_by_itself = throttle_ends_by_itself(client).await?;
+    if let Some(rate) = options.throttle {
+        throttle_topics(client, topics, rate).await?;
+    }
+    if let Err(error) = assignments::set(client, &[id], Some("none")).await {
+        if is_interruption(&error) {
+            return Err(error);
+        }
+        // An interrupted attempt may have succeeded, although the controller refuses to repeat it
+        // now that a broker has died.
+        if start.has_begun || !assignments::is_decommissioned(client, id).await? {
+            if options.throttle.is_some() {
+                unthrottle(client, finished).await?;
+            }
+            return Err(error);
+        }
+    }
+    if ends_by_itself && let Some(rate) = options.throttle {
+        throttle_topics(client, topics, rate).await?;
+    }
+    Ok(ends_by_itself)
 }
 
 fn is_registered(cluster: &Cluster, id: i32) -> bool {
@@ -150,6 +202,9 @@ async fn wait(client: &mut Client, id: i32) -> Result<End> {
             Ok(None) => progress(client).await,
             Err(error) => Err(error),
         };
+        if line.as_ref().is_err_and(is_interruption) {
+            client.turn_to_next_broker();
+        }
         polling.pause(line).await?;
     }
 }
