@@ -57,6 +57,8 @@ pub(crate) const LEGACY_ENTRY_SIZE_MAX: usize = GROUP_SIZE_MAX + (64 << 10);
 /// applied.
 const COMMIT_ATTEMPTS_MAX: usize = 3;
 const ACTIVATION_RETRY_PAUSE: Duration = Duration::from_millis(10);
+/// While the metadata do not change, the driver copies its sessions at most this often.
+const SESSION_COPY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The controller of one node.
 #[derive(Debug)]
@@ -84,6 +86,8 @@ pub struct Driver<Q, P> {
     next_expiry_check_at: MonoMillis,
     /// The version of the image with which the sessions were last updated.
     observed_version: Option<ImageVersion>,
+    /// When the handle's copy of the sessions is out of date.
+    next_session_copy_at: MonoMillis,
     /// The time of the next balancing check.
     next_balance_at: MonoMillis,
     /// The version of the image that the last balancing used. The driver skips balancing while it
@@ -117,6 +121,7 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
             sessions_term: None,
             next_expiry_check_at: MonoMillis::ZERO,
             observed_version: None,
+            next_session_copy_at: MonoMillis::ZERO,
             next_balance_at: MonoMillis::ZERO,
             balanced_version: None,
             delayed_commands: DelayedCommandTimers::default(),
@@ -159,7 +164,19 @@ impl<Q: Quorum, P: Prober> Driver<Q, P> {
                 self.delayed_commands
                     .update_timers(clock::mono(), &self.settings, &image);
                 self.next_expiry_check_at = MonoMillis::ZERO;
+                self.next_session_copy_at = MonoMillis::ZERO;
             }
+            self.copy_sessions_if_due();
+        }
+    }
+
+    /// Lets the handle say which elections wait for a last leader.
+    fn copy_sessions_if_due(&mut self) {
+        let now = clock::mono();
+        if now >= self.next_session_copy_at {
+            self.next_session_copy_at = now.saturating_add(SESSION_COPY_INTERVAL);
+            let sessions = Arc::new(self.failure_detector.sessions.clone());
+            self.requests.sessions.send_replace(sessions);
         }
     }
 

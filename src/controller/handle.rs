@@ -3,9 +3,11 @@
 use std::sync::{Arc, MutexGuard};
 
 use ottla_metadata::acl::{Acl, AclFilter};
-use ottla_metadata::{BrokerEpoch, BrokerId};
+use ottla_metadata::{BrokerEpoch, BrokerId, MetadataImage};
 use ottla_platform::sync::Mutex;
 use ottla_storage::ids::LeaderEpoch;
+use ottla_telemetry::clock;
+use ottla_telemetry::problems::ElectionWait;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::command::{
@@ -20,7 +22,7 @@ use crate::command::{
 };
 use crate::stalls::Stalls;
 use crate::survey::Survey;
-use crate::{Command, Outcome};
+use crate::{Command, Inquiry, Outcome, Sessions, Settings};
 
 /// The capacity of each of the controller's queues. A full command queue applies backpressure to
 /// the connections that send commands.
@@ -109,6 +111,8 @@ pub struct Requests {
     pub(super) urgent: mpsc::Receiver<Request>,
     pub(super) bulk: mpsc::Receiver<Request>,
     pub(super) survey: watch::Receiver<Arc<Survey>>,
+    /// Where the driver leaves a copy of its sessions for [`ControllerHandle::election_waits`].
+    pub(super) sessions: watch::Sender<Arc<Sessions>>,
 }
 
 /// Sends commands to the controller. All clones share the same queues.
@@ -118,6 +122,8 @@ pub struct ControllerHandle {
     urgent: mpsc::Sender<Request>,
     bulk: mpsc::Sender<Request>,
     survey: watch::Sender<Arc<Survey>>,
+    sessions: watch::Receiver<Arc<Sessions>>,
+    inquiry: watch::Sender<Arc<Inquiry>>,
     stalls: Arc<Mutex<Stalls>>,
 }
 
@@ -128,17 +134,21 @@ pub fn queues() -> (ControllerHandle, Requests) {
     let (bulk, bulk_requests) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
     let (suspects, suspected) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
     let (survey, surveyed) = watch::channel(Arc::default());
+    let (shared_sessions, sessions) = watch::channel(Arc::default());
     let requests = Requests {
         suspects: suspected,
         urgent: urgent_requests,
         bulk: bulk_requests,
         survey: surveyed,
+        sessions: shared_sessions,
     };
     let handle = ControllerHandle {
         suspects,
         urgent,
         bulk,
         survey,
+        sessions,
+        inquiry: watch::Sender::default(),
         stalls: Arc::default(),
     };
     (handle, requests)
@@ -160,6 +170,18 @@ impl ControllerHandle {
     /// Replaces the survey from which the node's problems are derived.
     pub fn set_survey(&self, survey: Arc<Survey>) {
         self.survey.send_replace(survey);
+    }
+
+    /// Replaces the copy of the log reports from which [`Self::election_waits`] are derived.
+    pub fn set_inquiry(&self, inquiry: Inquiry) {
+        self.inquiry.send_replace(Arc::new(inquiry));
+    }
+
+    /// What the elections wait for, if this node is the controller. This may visit every partition.
+    pub fn election_waits(&self, settings: &Settings, image: &MetadataImage) -> Vec<ElectionWait> {
+        let inquiry = self.inquiry.borrow().clone();
+        let sessions = self.sessions.borrow().clone();
+        inquiry.explain(clock::mono(), settings, image, &sessions)
     }
 
     /// What the brokers have told this node about their stalls while it was the controller.

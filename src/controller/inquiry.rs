@@ -8,20 +8,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ottla_metadata::feature::Feature;
 use ottla_metadata::{
     BrokerId, MetadataDelta, MetadataImage, PartitionImage, PartitionIndex, TopicId,
 };
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::problems::{ElectionWait, WaitReason};
 
-use crate::Settings;
 use crate::command::{LogReport, PartitionLogs, RecoverPartitions};
 use crate::decide::RECORDS_PER_STEP_MAX;
 use crate::decide::missing_disks::{is_directory_missing, only_replica_without_home};
 use crate::decide::recovery::{
-    UncleanRecoveryPolicy, log_report_if_current, replica_to_elect, replicas_to_ask,
+    Election, UncleanRecoveryPolicy, available_replicas, is_unfinished_in, judge_election,
+    log_report_if_current, replicas_to_ask,
 };
+use crate::{Sessions, Settings};
 
 /// A partition, by its topic and index.
 pub type PartitionKey = (TopicId, PartitionIndex);
@@ -225,8 +228,8 @@ impl Inquiry {
         let in_turn = all.clone().skip(first).chain(all.take(first));
         let ready = in_turn.filter_map(|(key, one)| {
             let waited = now.since(one.since);
-            replica_to_elect(image, &one.partition, one.policy, &one.reports, waited)?;
-            Some(PartitionLogs {
+            let election = judge_election(image, &one.partition, one.policy, &one.reports, waited);
+            matches!(election, Election::Elect(_)).then(|| PartitionLogs {
                 topic: key.0,
                 partition: key.1,
                 reports: one.reports.clone(),
@@ -238,6 +241,57 @@ impl Inquiry {
             partitions,
             is_chosen: self.chosen.is_some(),
         })
+    }
+
+    /// Says what each partition without a leader waits for. `image` may be newer than the one that
+    /// the inquiry has followed. Below the level of `Feature::Repair`, the result is empty.
+    pub fn explain(
+        &self,
+        now: MonoMillis,
+        settings: &Settings,
+        image: &MetadataImage,
+        sessions: &Sessions,
+    ) -> Vec<ElectionWait> {
+        let mut found = Vec::new();
+        let is_any_awaited = image.topics().loads().any(|(_, it)| it.awaited > 0);
+        if !is_any_awaited || !image.supports(Feature::Repair) {
+            return found;
+        }
+        for topic in image.topics().iter() {
+            let mut groups = BTreeMap::<_, Vec<_>>::new();
+            for (index, partition) in topic.partitions().filter(|(_, it)| it.leader.is_none()) {
+                let key = (topic.id(), index);
+                let policy =
+                    UncleanRecoveryPolicy::for_partition(settings, image, topic, partition, false);
+                let heard = self.reports(key);
+                let reports = heard.map_or_default(|(reports, _)| reports);
+                let waited = heard.map_or(Duration::ZERO, |(_, since)| now.since(since));
+                let election = judge_election(image, partition, policy, reports, waited);
+                let (reason, mut brokers) =
+                    match election.heeding_sessions(image, key, partition, sessions) {
+                        Election::Needless => continue,
+                        Election::Elect(id) => (WaitReason::Due, vec![id]),
+                        Election::Wait(reason, brokers) => (reason, brokers),
+                    };
+                brokers.sort_unstable();
+                let running = available_replicas(image, partition);
+                let unfinished = running.filter(|id| is_unfinished_in(partition, *id));
+                let wait = (reason, brokers, Vec::from_iter(unfinished));
+                groups.entry(wait).or_default().push(index.get());
+            }
+            let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.get()).collect();
+            for ((reason, brokers, unfinished), partitions) in groups {
+                let chunks = partitions.chunks(ElectionWait::PARTITIONS_MAX);
+                found.extend(chunks.map(|partitions| ElectionWait {
+                    topic: topic.name().to_string(),
+                    partitions: partitions.to_vec(),
+                    reason,
+                    brokers: numbers(&brokers),
+                    unfinished: numbers(&unfinished),
+                }));
+            }
+        }
+        found
     }
 }
 

@@ -156,15 +156,25 @@ impl Sessions {
         leader: BrokerId,
         successors: &[BrokerId],
     ) -> bool {
-        let Some(since) = self.last_leader_waits.since(image, key, leader) else {
-            return false;
-        };
-        let is_expected = self.running_for(leader).is_some_and(|running| {
-            running.min(self.heard_at.since(since)) < self.last_leader_timeout
-        });
         let has_waited =
             |id: &BrokerId| *id != leader && self.running_for(*id) >= Some(self.timeout);
-        is_expected || !successors.iter().any(has_waited)
+        self.last_leader_waits.since(image, key, leader).is_some()
+            && (self.expects_last_leader(image, key, leader) || !successors.iter().any(has_waited))
+    }
+
+    /// Whether a partition waits for `leader`, its last leader, however long the others have run.
+    pub(crate) fn expects_last_leader(
+        &self,
+        image: &MetadataImage,
+        key: PartitionKey,
+        leader: BrokerId,
+    ) -> bool {
+        let since = self.last_leader_waits.since(image, key, leader);
+        since
+            .zip(self.running_for(leader))
+            .is_some_and(|(since, running)| {
+                running.min(self.heard_at.since(since)) < self.last_leader_timeout
+            })
     }
 
     /// How long the broker's session has lasted, or `None` if it has expired.

@@ -6,6 +6,7 @@
 
 mod changes;
 mod code;
+mod elections;
 mod list;
 
 use std::fmt::Display;
@@ -13,6 +14,7 @@ use std::fmt::Display;
 use serde::{Deserialize, Serialize};
 
 pub use self::code::Code;
+pub use self::elections::{ELECTION_WAIT_ENTRY, ElectionWait, WaitReason};
 pub use self::list::{Problems, Reporter};
 use crate::clock;
 
@@ -157,6 +159,9 @@ pub struct NotChecked {
 pub struct Listing {
     pub problems: Vec<Problem>,
     pub not_checked: Vec<NotChecked>,
+    /// The causes of `partition-leaderless`, if they were requested from the controller.
+    #[serde(skip)]
+    pub election_waits: Vec<ElectionWait>,
 }
 
 impl Listing {
@@ -179,6 +184,12 @@ impl Listing {
     pub fn read_entry(&mut self, name: &str, json: &str) {
         let read = match name {
             PROBLEM_ENTRY => serde_json::from_str(json).map(|it| self.problems.push(it)),
+            // A wait with a reason of a newer release is left out, and the reader guesses it.
+            ELECTION_WAIT_ENTRY => {
+                let wait = serde_json::from_str::<ElectionWait>(json);
+                self.election_waits.extend(wait.ok());
+                Ok(())
+            }
             _ => serde_json::from_str(json).map(|it| self.not_checked.push(it)),
         };
         if let Err(error) = read {
@@ -190,6 +201,7 @@ impl Listing {
     pub fn append(&mut self, other: Self) {
         self.problems.extend(other.problems);
         self.not_checked.extend(other.not_checked);
+        self.election_waits.extend(other.election_waits);
     }
 }
 

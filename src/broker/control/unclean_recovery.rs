@@ -61,8 +61,10 @@ pub async fn run(broker: Arc<Broker>) {
                 recovery.reset();
                 tokio::time::sleep(RECHECK_INTERVAL).await;
             }
+            recovery.copy_inquiry_if_due();
             continue;
         }
+        broker.admin.controller.set_inquiry(Inquiry::default());
         let _ = tokio::time::timeout(LEADERSHIP_CHECK_INTERVAL, versions.changed()).await;
     }
 }
@@ -119,6 +121,8 @@ struct Recovery {
     round: usize,
     /// The earliest time at which to check again which partitions are ready for an election.
     search_at: MonoMillis,
+    /// The earliest time at which to copy the inquiry for the list of problems.
+    copy_at: MonoMillis,
 }
 
 impl Recovery {
@@ -131,6 +135,7 @@ impl Recovery {
             answers: JoinSet::new(),
             round: 0,
             search_at: MonoMillis::ZERO,
+            copy_at: MonoMillis::ZERO,
         }
     }
 
@@ -146,6 +151,21 @@ impl Recovery {
         let image = self.broker.metadata.image();
         self.inquiry.follow(&self.settings, &image);
         !self.inquiry.is_empty()
+    }
+
+    fn scan_pause(&self) -> Duration {
+        let count = u32::try_from(self.inquiry.len()).unwrap_or(u32::MAX);
+        SCAN_PAUSE_PER_PARTITION.saturating_mul(count)
+    }
+
+    /// Lets the controller say what the elections wait for. A copy costs about as much as a scan.
+    fn copy_inquiry_if_due(&mut self) {
+        let now = clock::mono();
+        if now >= self.copy_at {
+            self.copy_at = now.saturating_add(self.scan_pause().max(RECHECK_INTERVAL));
+            let controller = &self.broker.admin.controller;
+            controller.set_inquiry(self.inquiry.clone());
+        }
     }
 
     /// Runs one round of the recovery of leaderless partitions:
@@ -168,8 +188,7 @@ impl Recovery {
                     return Ok(());
                 }
             }
-            let count = u32::try_from(self.inquiry.len()).unwrap_or(u32::MAX);
-            let pause = SCAN_PAUSE_PER_PARTITION.saturating_mul(count);
+            let pause = self.scan_pause();
             self.search_at = now.saturating_add(pause);
             wait = pause.max(RECHECK_INTERVAL);
         }

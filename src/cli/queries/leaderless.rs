@@ -1,5 +1,8 @@
 //! Partitions without a leader, and the brokers that their elections wait for.
 //!
+//! The controller says what each election waits for. The command guesses only if it gets no such
+//! report: from Kafka, from older nodes, or from a cluster without a controller.
+//!
 //! The advice never suggests deleting a topic. The metadata cannot show that no copy of a partition
 //! is left: a broker that is down, or a disk that is not mounted, may hold one. Nor does it suggest
 //! starting a broker that hangs, because a restart ends the wait for its records (invariant N4).
@@ -10,6 +13,7 @@ use ottla_cli_base::output::joined;
 use ottla_client::{Client, ClientError, Metadata, Partition};
 use ottla_platform::collect::CollectTree as _;
 use ottla_telemetry::listing::listed;
+use ottla_telemetry::problems::{ElectionWait, WaitReason};
 
 use crate::queries::problems::Reported;
 use crate::topic::{Eligible, eligible_leaders};
@@ -31,7 +35,9 @@ pub(crate) struct Leaderless {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Wait {
     brokers: BTreeMap<Condition, Vec<i32>>,
-    /// Each of them has all committed records, so the first one that returns is elected.
+    /// `None` if the brokers are only a guess.
+    reason: Option<WaitReason>,
+    /// The first of the brokers that returns can end the wait.
     is_one_enough: bool,
     /// The running replicas that a move is still adding, and that may have hardly any records.
     unfinished: Vec<i32>,
@@ -76,6 +82,11 @@ pub(crate) async fn query(
         hanging: reported.hanging(),
         lacking_directory: reported.lacking_directory(),
     };
+    let mut explained = BTreeMap::new();
+    for wait in &reported.listing.election_waits {
+        let partitions = wait.partitions.iter();
+        explained.extend(partitions.map(|index| ((&wait.topic, *index), wait)));
+    }
     let mut found = Vec::new();
     for (name, topic) in affected() {
         let partitions = topic.partitions.iter();
@@ -86,7 +97,10 @@ pub(crate) async fn query(
                 topic: name.clone(),
                 partition: *index,
                 members: members.flatten().copied().collect(),
-                wait: Wait::of(partition, eligible, &brokers),
+                wait: match explained.get(&(name, *index)) {
+                    Some(wait) => Wait::reported(wait, &brokers),
+                    None => Wait::guess(partition, eligible, &brokers),
+                },
                 has_several_replicas: partition.replicas.len() > 1,
             });
         }
@@ -100,14 +114,10 @@ pub(crate) fn advice(partitions: &[Leaderless]) -> Vec<String> {
     for one in partitions {
         groups.entry(&one.wait).or_default().push(one.name());
     }
-    let lines = groups.iter().take(LINE_COUNT_MAX).map(|(wait, names)| {
-        format!(
-            "the election for {} waits for {}{}",
-            listed(names),
-            wait.explain(),
-            wait.explain_unfinished()
-        )
-    });
+    let lines = groups
+        .iter()
+        .take(LINE_COUNT_MAX)
+        .map(|(wait, names)| format!("the election for {} {}", listed(names), wait.explain()));
     lines.collect()
 }
 
@@ -138,7 +148,8 @@ pub(crate) fn advice_on_doubt(
 ) -> Option<String> {
     let waiting = partitions
         .iter()
-        .filter(|one| one.wait.brokers.contains_key(&Condition::Down));
+        .filter(|one| one.wait.brokers.contains_key(&Condition::Down))
+        .filter(|one| !one.wait.reason.is_some_and(WaitReason::is_brief));
     let names: Vec<_> = waiting
         .map(Leaderless::name)
         .filter(|name| in_doubt.contains(name))
@@ -159,59 +170,51 @@ impl Leaderless {
 }
 
 impl Brokers {
-    fn condition_of(&self, id: i32) -> Condition {
-        if self.hanging.contains(&id) {
-            Condition::Hanging
-        } else if self.lacking_directory.contains(&id) {
-            Condition::LacksDirectory
-        } else if self.live.contains(&id) {
-            Condition::Unusable
-        } else {
-            Condition::Down
+    /// `are_running` says that the brokers are known to run, even if they are fenced.
+    fn by_condition(&self, ids: &[i32], are_running: bool) -> BTreeMap<Condition, Vec<i32>> {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for id in ids {
+            let condition = if self.hanging.contains(id) {
+                Condition::Hanging
+            } else if self.lacking_directory.contains(id) {
+                Condition::LacksDirectory
+            } else if are_running || self.live.contains(id) {
+                Condition::Unusable
+            } else {
+                Condition::Down
+            };
+            groups.entry(condition).or_default().push(*id);
         }
+        groups
     }
 }
 
 impl Wait {
-    fn of(partition: &Partition, eligible: Eligible, known: &Brokers) -> Self {
-        let is_live = |id| known.live.contains(&id);
+    fn reported(wait: &ElectionWait, known: &Brokers) -> Self {
+        Self {
+            brokers: known.by_condition(&wait.brokers, wait.reason == WaitReason::LogReports),
+            reason: Some(wait.reason),
+            is_one_enough: wait.reason.is_one_enough(),
+            unfinished: wait.unfinished.clone(),
+        }
+    }
+
+    /// Names the absent replicas among those that are the most likely to have all records.
+    fn guess(partition: &Partition, eligible: Eligible, known: &Brokers) -> Self {
         let mut complete = partition.isr.clone();
         complete.extend(eligible.elr.unwrap_or_default());
-        let is_one_enough = !complete.is_empty();
         let last_known = eligible.last_known_elr.unwrap_or_default();
-        let mut unfinished = partition.adding.clone();
-        unfinished.retain(|id| is_live(*id) && !complete.contains(id) && !last_known.contains(id));
-        let last_leader = last_known
-            .first()
-            .copied()
-            .filter(|id| complete.contains(id));
-        let mut awaited = [complete, last_known]
+        let is_absent = |id: &&i32| !known.live.contains(id) || partition.offline.contains(id);
+        let mut awaited = [&complete, &last_known, &partition.replicas]
             .into_iter()
-            .find(|ids| !ids.is_empty())
+            .map(|ids| ids.iter().filter(is_absent).copied().collect::<Vec<_>>())
+            .find(|absent| !absent.is_empty())
             .unwrap_or_else(|| partition.replicas.clone());
-        // The controller has already asked the replicas that are online, or is asking them right
-        // now.
-        let is_absent = |id: &i32| !is_live(*id) || partition.offline.contains(id);
-        if !is_one_enough && !awaited.iter().any(is_absent) {
-            // The last members are back and have not been elected, because their logs are in doubt.
-            awaited.extend(partition.replicas.iter().copied().filter(is_absent));
-        }
-        if awaited.iter().any(is_absent) {
-            awaited.retain(is_absent);
-        }
-        // No other eligible replica is elected while the last leader hangs.
-        if let Some(id) = last_leader.filter(|id| known.hanging.contains(id)) {
-            awaited = vec![id];
-        }
         awaited.sort_unstable();
-        let mut brokers = BTreeMap::<_, Vec<_>>::new();
-        for id in awaited {
-            brokers.entry(known.condition_of(id)).or_default().push(id);
-        }
         Self {
-            brokers,
-            is_one_enough,
-            unfinished,
+            brokers: known.by_condition(&awaited, false),
+            is_one_enough: awaited.iter().all(|id| complete.contains(id)),
+            ..Self::default()
         }
     }
 
@@ -240,8 +243,40 @@ impl Wait {
         format!(" ({copies}, which even unclean.leader.election.enable does not elect meanwhile)")
     }
 
-    /// Describes the awaited brokers, and the ways to end the wait.
+    /// Says what the election does, and how to end a wait that does not end by itself.
     fn explain(&self) -> String {
+        let awaited = self.describe_brokers();
+        let Some(reason) = self.reason else {
+            return format!("probably waits for {awaited}: {}", self.cure());
+        };
+        let cause = match reason {
+            WaitReason::Due => return "is about to be held".to_owned(),
+            WaitReason::Grace => return format!("waits a few seconds for {awaited}"),
+            WaitReason::EligibleReplica => {
+                "no available replica is known to have all committed records"
+            }
+            WaitReason::LastLeader => "the last leader may have records that no other replica has",
+            WaitReason::SyncedMember => {
+                "it needs one intact replica that was in sync, which is enough for a topic that \
+                 waits for the disk"
+            }
+            WaitReason::AllMembers => {
+                "each replica that was in sync may have lost records, so their logs must be compared"
+            }
+            WaitReason::AllReplicas => {
+                "no replica that was in sync has a reliable log, so all logs must be compared"
+            }
+            WaitReason::MissingDisk => "no disk with the last acknowledged records is available",
+            WaitReason::AnyReplica => "no complete replica is available",
+            WaitReason::UnfinishedCopy => "the best available log is an unfinished copy",
+            WaitReason::LogReports => "the controller first compares the logs of running brokers",
+        };
+        let cure = self.cure();
+        let unfinished = self.explain_unfinished();
+        format!("waits for {awaited}, because {cause}: {cure}{unfinished}")
+    }
+
+    fn describe_brokers(&self) -> String {
         let awaited = self.brokers.iter().map(|(condition, ids)| {
             let brokers = match &ids[..] {
                 [one] => format!("broker {one}"),
@@ -251,7 +286,10 @@ impl Wait {
             format!("{brokers} ({})", condition.describe())
         });
         let conjunction = if self.is_one_enough { " or " } else { " and " };
-        let awaited = awaited.collect::<Vec<_>>().join(conjunction);
+        awaited.collect::<Vec<_>>().join(conjunction)
+    }
+
+    fn cure(&self) -> String {
         // A known cause makes the guess about the other brokers unnecessary.
         let is_any_known = self.brokers.keys().any(|it| *it != Condition::Unusable);
         let cured = self
@@ -266,10 +304,7 @@ impl Wait {
         } else {
             ", or compare the replicas and choose one with"
         };
-        format!(
-            "{awaited}: {}{election} `ottla partition elect`",
-            cures.join(", and ")
-        )
+        format!("{}{election} `ottla partition elect`", cures.join(", and "))
     }
 }
 
@@ -327,66 +362,85 @@ mod tests {
             elr: Some(elr.to_vec()),
             last_known_elr: Some(last_known.to_vec()),
         };
-        Wait::of(&partition, eligible, brokers)
+        Wait::guess(&partition, eligible, brokers)
+    }
+
+    fn said(reason: WaitReason, ids: &[i32], unfinished: &[i32], brokers: &Brokers) -> String {
+        let wait = ElectionWait {
+            topic: "t".to_owned(),
+            partitions: vec![0],
+            reason,
+            brokers: ids.to_vec(),
+            unfinished: unfinished.to_vec(),
+        };
+        Wait::reported(&wait, brokers).explain()
     }
 
     #[test]
-    fn an_election_waits_for_one_eligible_replica_or_for_all_that_stopped_uncleanly() {
-        let eligible = wait(&[3, 2], &[1], &[2, 3], &live(&[1])).explain();
-        assert!(
-            eligible.starts_with("one of the brokers 2,3 (down)"),
-            "{eligible}"
-        );
-        let unclean = wait(&[], &[1, 2, 3], &[2, 3], &live(&[1])).explain();
-        assert!(unclean.starts_with("brokers 2,3 (down)"), "{unclean}");
-        let in_doubt = wait(&[], &[1], &[3], &live(&[1, 2])).explain();
-        assert!(in_doubt.starts_with("broker 3 (down)"), "{in_doubt}");
-    }
-
-    #[test]
-    fn a_last_leader_that_hangs_is_awaited_alone_whether_or_not_it_is_fenced() {
-        for unfenced in [&[2][..], &[1, 2]] {
-            let brokers = Brokers {
-                hanging: [1].into(),
-                ..live(unfenced)
-            };
-            let said = wait(&[1, 2, 3], &[1], &[1, 3], &brokers).explain();
+    fn the_guess_names_the_absent_replicas_that_most_likely_have_all_records() {
+        let hanging = Brokers {
+            hanging: [1].into(),
+            ..live(&[1, 2])
+        };
+        for (guess, expected) in [
+            (
+                wait(&[3, 2], &[1], &[2, 3], &live(&[1])),
+                "one of the brokers 2,3 (down):",
+            ),
+            (
+                wait(&[], &[1, 2, 3], &[2, 3], &live(&[1])),
+                "brokers 2,3 (down):",
+            ),
+            (wait(&[], &[1], &[3], &live(&[1, 2])), "broker 3 (down):"),
+            (
+                wait(&[1, 2], &[1], &[1, 3], &hanging),
+                "broker 1 (running, but it hangs):",
+            ),
+        ] {
+            let said = guess.explain();
             assert!(
-                said.starts_with("broker 1 (running, but it hangs):"),
-                "{said}"
-            );
-            assert!(
-                said.contains("do not restart") && !said.contains("down"),
-                "{said}"
-            );
-            let said = wait(&[1, 3], &[3], &[1, 3], &brokers).explain();
-            let both = "broker 3 (down) or broker 1 (running, but it hangs): start each";
-            assert!(
-                said.starts_with(both) && said.contains("do not restart"),
+                said.starts_with(&format!("probably waits for {expected}")),
                 "{said}"
             );
         }
     }
 
     #[test]
+    fn a_broker_that_hangs_is_not_called_down_whether_or_not_it_is_fenced() {
+        for unfenced in [&[2][..], &[1, 2]] {
+            let brokers = Brokers {
+                hanging: [1].into(),
+                ..live(unfenced)
+            };
+            let alone = said(WaitReason::LastLeader, &[1], &[], &brokers);
+            let start = "waits for broker 1 (running, but it hangs), because the last leader";
+            assert!(alone.starts_with(start), "{alone}");
+            assert!(
+                alone.contains("do not restart") && !alone.contains("down"),
+                "{alone}"
+            );
+            let both = said(WaitReason::EligibleReplica, &[1, 3], &[], &brokers);
+            let start = "waits for broker 3 (down) or broker 1 (running, but it hangs)";
+            assert!(
+                both.starts_with(start) && both.contains("do not restart"),
+                "{both}"
+            );
+        }
+    }
+
+    #[test]
     fn the_advice_names_a_running_copy_that_has_never_been_in_sync() {
-        let partition = Partition {
-            error: ErrorCode::LeaderNotAvailable,
-            leader: None,
-            leader_epoch: 1,
-            replicas: vec![1, 2, 3, 4],
-            isr: Vec::new(),
-            offline: Vec::new(),
-            adding: vec![2, 3, 4],
-        };
-        let eligible = Eligible {
-            elr: Some(vec![1]),
-            last_known_elr: Some(vec![1, 2]),
-        };
-        let wait = Wait::of(&partition, eligible, &live(&[2, 3]));
-        assert!(wait.explain().starts_with("broker 1 (down)"));
-        let said = wait.explain_unfinished();
+        let said = said(WaitReason::UnfinishedCopy, &[1], &[3], &live(&[2, 3]));
+        assert!(said.starts_with("waits for broker 1 (down)"), "{said}");
         assert!(said.contains("on broker 3 is an unfinished copy"), "{said}");
+    }
+
+    #[test]
+    fn a_wait_that_ends_by_itself_does_not_suggest_giving_up_records() {
+        for reason in [WaitReason::Grace, WaitReason::Due] {
+            let said = said(reason, &[3], &[], &live(&[1, 2]));
+            assert!(!said.contains("ottla partition elect"), "{said}");
+        }
     }
 
     /// If the last leader returns with an empty disk, the other replicas may still be complete, so
@@ -405,8 +459,7 @@ mod tests {
         let [line] = &advice(&partitions)[..] else {
             panic!("partitions that wait for the same broker share a line");
         };
-        let start =
-            "the election for t-0, t-1, t-2, t-3, t-4 and 2 more waits for broker 3 (running";
+        let start = "the election for t-0, t-1, t-2, t-3, t-4 and 2 more probably waits for broker 3 (running";
         assert!(line.starts_with(start), "{line}");
         assert!(line.ends_with("`ottla partition elect`") && !line.contains("delete"));
     }

@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_client::{Client, ClientError, Link, Metadata, Said, tls_way_out};
 use ottla_platform::collect::CollectTree as _;
 use ottla_security::tls;
-use ottla_telemetry::problems::{Code, Listing, OF_CONTROLLERS, OF_NODE, Problem, Severity};
+use ottla_telemetry::problems::{
+    Code, ELECTION_WAIT_ENTRY, Listing, NOT_CHECKED_ENTRY, OF_CONTROLLERS, OF_NODE, PROBLEM_ENTRY,
+    Problem, Severity,
+};
 use ottla_wire::error_code::ErrorCode;
 
 use ottla_cli_base::facts;
@@ -179,7 +182,13 @@ async fn query_listing(
     link: &Link,
     resource: &str,
 ) -> Result<Result<Listing, String>, ClientError> {
-    let answer = match link.call(&facts::request(resource)).await {
+    let mut request = facts::request(resource);
+    for resource in &mut request.resources {
+        // The answer has only the entries that the keys name.
+        let keys = [PROBLEM_ENTRY, NOT_CHECKED_ENTRY, ELECTION_WAIT_ENTRY];
+        resource.configuration_keys = Some(keys.map(Into::into).into());
+    }
+    let answer = match link.call(&request).await {
         Err(ClientError::NoCommonVersion { .. }) => return Ok(Err(TOO_OLD.to_owned())),
         answer => answer?,
     };

@@ -3,7 +3,7 @@
 //!
 //! The replicas report their logs, and [`ranking`] compares them. A report is valid only while its
 //! broker epoch and its leader epoch are current. This module decides how long to wait for the
-//! reports.
+//! reports, and says why it waits.
 //!
 //! A *member* is a replica that was last known to hold all acknowledged records. The controller
 //! normally waits for all members. The special cases are:
@@ -21,6 +21,8 @@
 //! - After a recovery of the metadata quorum, all surviving replicas are members, and only an
 //!   operator can end the wait for them.
 
+mod waits;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -32,6 +34,7 @@ use ottla_metadata::{
     BrokerId, MetadataImage, PartitionImage, PartitionIndex, TopicId, TopicImage,
 };
 use ottla_storage::ids::LeaderEpoch;
+use ottla_telemetry::problems::WaitReason;
 
 use crate::command::{ElectReplica, ElectReplicaError, LogReport, RecoverPartitions};
 use crate::decide::missing_disks::{
@@ -39,7 +42,6 @@ use crate::decide::missing_disks::{
 };
 use crate::decide::partitions::{LeaderEligibility, PartitionUpdate};
 use crate::decide::{Decision, Settings};
-use crate::sessions::last_leaders::eligible_last_leader;
 use crate::{Command, PartitionKey, Sessions};
 
 /// An unclean recovery that could already elect a leader still waits this long for offline brokers
@@ -48,6 +50,16 @@ pub const OFFLINE_BROKER_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an unclean recovery postpones an election that is already possible, because an active
 /// broker has not yet described its log. Such a broker is probably still recovering the log.
 pub const ACTIVE_BROKER_REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What the controller does about a partition's leadership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Election {
+    /// The partition has a leader.
+    Needless,
+    Elect(BrokerId),
+    /// No unclean recovery is held until these brokers return or report. There is at least one.
+    Wait(WaitReason, Vec<BrokerId>),
+}
 
 /// The settings that determine which replicas must describe their logs before an unclean recovery
 /// elects a leader.
@@ -82,6 +94,12 @@ impl UncleanRecoveryPolicy {
             is_flushed: follows_topic && (has_setting || inherits),
             inheriting_topic: inherits.then(|| topic.id()),
         }
+    }
+
+    /// Whether `broker` has synced every record that it has acknowledged.
+    fn has_synced(self, image: &MetadataImage, broker: BrokerId) -> bool {
+        let inheriting = self.inheriting_topic;
+        self.is_flushed && inheriting.is_none_or(|topic| image.has_synced(topic, broker))
     }
 
     /// Whether the controller needs the replicas to report on their logs, because it could elect a
@@ -202,32 +220,34 @@ fn some_log_has_all_acked_records(
     policy: UncleanRecoveryPolicy,
     logs: &[(BrokerId, Candidate<'_>)],
 ) -> bool {
-    policy.is_flushed
-        && logs.iter().any(|(broker, log)| {
-            log.is_member
-                && log.is_sound(partition.leader_epoch)
-                && policy
-                    .inheriting_topic
-                    .is_none_or(|topic| image.has_synced(topic, *broker))
-                && uncleanly_restarted_replicas(partition).any(|id| id == *broker)
-        })
+    logs.iter().any(|(broker, log)| {
+        log.is_member
+            && log.is_sound(partition.leader_epoch)
+            && policy.has_synced(image, *broker)
+            && uncleanly_restarted_replicas(partition).any(|id| id == *broker)
+    })
 }
 
-/// The replica that an unclean recovery should elect. Returns `None` if the partition has a leader
-/// or an ISR, can have a clean election, or must wait for more reports.
-pub(crate) fn replica_to_elect(
+/// Decides an unclean recovery by the replicas' reports. [`Election::heeding_sessions`] has the last
+/// word.
+pub(crate) fn judge_election(
     image: &MetadataImage,
     partition: &PartitionImage,
     policy: UncleanRecoveryPolicy,
     reports: &[LogReport],
     waited: Duration,
-) -> Option<BrokerId> {
-    let has_eligible = available_replicas(image, partition).any(|id| partition.elr.contains(&id));
-    if partition.leader.is_some()
-        || !partition.isr.is_empty()
-        || (has_eligible && !policy.is_chosen)
-    {
-        return None;
+) -> Election {
+    if partition.leader.is_some() {
+        return Election::Needless;
+    }
+    if !partition.isr.is_empty() {
+        return Election::Wait(WaitReason::EligibleReplica, partition.isr.clone());
+    }
+    let eligible = available_replicas(image, partition).filter(|id| partition.elr.contains(id));
+    let eligible: Vec<_> = eligible.collect();
+    if !eligible.is_empty() && !policy.is_chosen {
+        // The next heartbeat of such a broker holds a clean election.
+        return Election::Wait(WaitReason::Due, eligible);
     }
     let logs = candidate_logs(image, partition, policy, reports);
     let has_answered = |id: BrokerId| logs.iter().any(|(broker, _)| *broker == id);
@@ -253,43 +273,41 @@ pub(crate) fn replica_to_elect(
         && !awaits_other_logs
         && (is_grace_over || uncleanly_restarted_replicas(partition).all(has_answered));
     let can_do_without = may_be_unclean || (has_synced_member && is_grace_over);
-    if !(is_complete || (can_do_without && is_patience_over)) {
-        return None;
-    }
-
-    let best = ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())?;
+    let is_ready = is_complete || (can_do_without && is_patience_over);
+    let best = is_ready.then(|| {
+        ranking::most_complete(&logs, partition.leader_epoch, partition.awaits_survivors())
+    });
+    let silent = || waits::Silent::new(image, partition, policy, &logs);
+    let Some(best) = best.flatten() else {
+        let has_enough_logs = (has_credible_member && all_members_answered)
+            || has_synced_member
+            || (policy.is_unclean_allowed && !logs.is_empty());
+        return if has_enough_logs {
+            silent().wait_for_latecomers()
+        } else {
+            silent().wait_for_missing_logs()
+        };
+    };
     // As without a move, only an unclean election gives up the disk of a partition's only replica.
     let is_only_disk_missing =
         partition.settled_count() == 1 && logs.iter().all(|(_, log)| !log.is_member);
     let may_be_unfinished = all_members_answered
         && all_active_answered
         && (policy.is_unclean_allowed || !is_only_disk_missing);
-    (policy.is_chosen || may_be_unfinished || !is_unfinished_in(partition, best)).then_some(best)
+    if policy.is_chosen || may_be_unfinished || !is_unfinished_in(partition, best) {
+        Election::Elect(best)
+    } else {
+        silent().wait_beside_unfinished_copy()
+    }
 }
 
-fn is_unfinished_in(partition: &PartitionImage, id: BrokerId) -> bool {
+pub(crate) fn is_unfinished_in(partition: &PartitionImage, id: BrokerId) -> bool {
     is_unfinished_copy(
         id,
         &partition.adding_replicas,
         &partition.elr,
         &partition.last_known_elr,
     )
-}
-
-/// Whether a replica's broker runs and has its directory, but is still fenced. Such a replica may
-/// have all records without being in the last known ELR, because it leaves that list when it returns
-/// after a hang and a restart.
-fn has_starting_replica(
-    image: &MetadataImage,
-    partition: &PartitionImage,
-    sessions: &Sessions,
-) -> bool {
-    partition.replicas.iter().any(|id| {
-        let found = image.brokers().find(*id).zip(partition.directory_of(*id));
-        sessions.is_running(*id)
-            && found
-                .is_some_and(|(broker, directory)| broker.is_fenced && broker.is_online(directory))
-    })
 }
 
 /// Returns the partitions of a `RecoverPartitions` command in which the election loses no
@@ -356,17 +374,12 @@ pub(super) fn recover_partitions(
             partition,
             command.is_chosen,
         );
-        let last_leader =
-            eligible_last_leader(&partition.isr, &partition.elr, &partition.last_known_elr);
-        let is_too_early = |id: BrokerId| {
-            let key = (logs.topic, logs.partition);
-            let is_awaited = |last| sessions.awaits_last_leader(image, key, last, &[id]);
-            let awaits_starting =
-                is_unfinished_in(partition, id) && has_starting_replica(image, partition, sessions);
-            !command.is_chosen && (last_leader.is_some_and(is_awaited) || awaits_starting)
-        };
-        let best = replica_to_elect(image, partition, policy, &logs.reports, logs.waited);
-        if let Some(leader) = best.filter(|id| !is_too_early(*id)) {
+        let key = (logs.topic, logs.partition);
+        let mut election = judge_election(image, partition, policy, &logs.reports, logs.waited);
+        if !command.is_chosen {
+            election = election.heeding_sessions(image, key, partition, sessions);
+        }
+        if let Election::Elect(leader) = election {
             let elected = forced_election_records(
                 settings,
                 image,

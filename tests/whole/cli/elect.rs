@@ -51,7 +51,7 @@ fn an_operator_ends_the_wait_for_a_machine_that_is_gone() {
     );
     let said = lab.try_run("cluster health", "").stdout();
     assert!(
-        said.contains("the election for t-0 waits for broker 3 (down)"),
+        said.contains("the election for t-0 waits for broker 3 (down), because "),
         "{said}"
     );
     assert!(
@@ -81,6 +81,22 @@ fn an_operator_ends_the_wait_for_a_machine_that_is_gone() {
         || lab.run("consume t --from-beginning --exit", ""),
         |text| *text == numbers(0..50),
     );
+}
+
+/// The command guessed from the metadata that either broker would do, although only the last leader
+/// could be elected. The reason comes from a separate controller here.
+#[test]
+fn the_controller_says_that_it_waits_for_the_last_leader_alone() {
+    let mut lab = Lab::three();
+    let _controller = lab.start_separate_controller(&["-c", "broker.session.timeout.ms=25000"]);
+    lab.start_all();
+    create(&lab, &[1, 2], &[("min.insync.replicas", "2")]);
+    lab.stop(2);
+    lab.stop(1);
+    until_listed(&lab, |it| it["waits_for"] == json!([1]));
+    let said = lab.try_run("partition elect", "").stderr();
+    let wait = "t-0 waits for broker 1 (down), because the last leader may have records";
+    assert!(said.contains(wait), "{said}");
 }
 
 /// Regression: the comparison made the broker create an empty log, so the controller no longer

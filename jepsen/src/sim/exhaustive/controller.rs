@@ -8,6 +8,7 @@ use ottla::controller::command::LogReport;
 use ottla::controller::driver::group::Decided;
 use ottla::controller::{Command, Inquiry, Outcome, Sessions};
 use ottla::metadata::{BrokerId, MetadataImage};
+use ottla::telemetry::problems::ElectionWait;
 use ottla_storage::time::MonoMillis;
 
 use super::setup::Setup;
@@ -89,6 +90,15 @@ impl Term {
         if let Some(command) = self.inquiry.due(self.inquiry_now) {
             self.submit(setup, image, Command::RecoverPartitions(command));
         }
+    }
+
+    /// What the controller says about the partition's election.
+    pub(super) fn wait(&self, setup: &Setup, image: &MetadataImage) -> Option<ElectionWait> {
+        let settings = &setup.controller;
+        let inquiry = &self.inquiry;
+        inquiry
+            .explain(self.inquiry_now, settings, image, &self.sessions)
+            .pop()
     }
 
     pub(super) fn has_expired_session(&self, image: &MetadataImage) -> bool {

@@ -6,8 +6,11 @@
 //!   election excuses its loss.
 //! - The partition gets a leader and a full ISR without a command, unless the disks of all its
 //!   members are gone. An operator's election then ends the wait.
+//! - The controller names a reason and brokers for every wait, and calls none brief that lasts.
 
 use std::collections::HashSet;
+
+use ottla::telemetry::problems::ElectionWait;
 
 use super::disk::{Disk, Records};
 use super::event::{self, Event, Local};
@@ -35,6 +38,9 @@ impl Checker {
         let mut repairs = Vec::new();
         let mut passed = Vec::new();
         let mut repaired = None;
+        if !is_explained(world, |wait| !wait.brokers.is_empty()) {
+            return Err((repairs, "the election waits for nobody".to_owned()));
+        }
         while !self.sound.contains(&fingerprint) {
             if passed.contains(&fingerprint) {
                 return Err((repairs, "the cluster never comes to rest".to_owned()));
@@ -59,6 +65,14 @@ impl Checker {
         self.sound.extend(passed);
         Ok(())
     }
+}
+
+/// Whether the controller, if there is one, says something fitting about a partition that has no
+/// leader.
+fn is_explained(world: &World<'_>, fits: impl Fn(ElectionWait) -> bool) -> bool {
+    let term = world.controller.as_ref();
+    world.partition().leader.is_some()
+        || term.is_none_or(|it| it.wait(world.setup, &world.image).is_some_and(fits))
 }
 
 /// An event, and the state and the fingerprint after it.
@@ -125,7 +139,9 @@ fn judge(world: &World<'_>) -> Result<Rest, String> {
         .leader
         .and_then(|id| world.holders().get(position(id)))
     else {
-        return if may_wait(world) {
+        return if !is_explained(world, |wait| !wait.reason.is_brief()) {
+            Err("a wait that is said to be brief does not end".to_owned())
+        } else if may_wait(world) {
             Ok(Rest::Waits)
         } else {
             Err("the partition has no leader".to_owned())

@@ -44,7 +44,7 @@ pub(crate) async fn handle<'r>(
         let is_activity = resource.resource_type == ACTIVITY_RESOURCE;
         let is_facts = resource.resource_type == FACTS_RESOURCE;
         let found = if is_facts && !std::mem::replace(&mut has_facts, true) {
-            let found = node_facts::facts_as_config_entries(cx, &resource.resource_name).await;
+            let found = node_facts::facts_as_config_entries(cx, &resource).await;
             found.map_err(|code| (code, None))
         } else if !is_activity {
             authorize_and_describe_resource(

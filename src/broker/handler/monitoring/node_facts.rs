@@ -18,6 +18,7 @@ use ottla_telemetry::facts::{
 use ottla_telemetry::history::RESOURCE_PREFIX;
 use ottla_telemetry::problems::{OF_CONTROLLERS, OF_NODE};
 use ottla_wire::error_code::ErrorCode;
+use ottla_wire::messages::describe_configs::DescribeConfigsResource;
 use rustix::process::{Resource as Limit, getrlimit};
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
@@ -34,10 +35,11 @@ const DNS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn facts_as_config_entries(
     cx: &Context,
-    name: &str,
+    resource: &DescribeConfigsResource<'_>,
 ) -> Result<Vec<ConfigEntry>, ErrorCode> {
+    let name = &*resource.resource_name;
     if name.starts_with(OF_NODE) || name == OF_CONTROLLERS {
-        return problems::problems_as_config_entries(cx, name).await;
+        return problems::problems_as_config_entries(cx, resource).await;
     }
     if let Some(query) = name.strip_prefix(RESOURCE_PREFIX) {
         return history::history_as_config_entries(cx, query);

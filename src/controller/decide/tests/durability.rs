@@ -5,7 +5,7 @@ use ottla_metadata::{ConfigResource, GROUP_TOPIC, MetadataDelta, TRANSACTION_TOP
 use ottla_storage::{LeaderEpoch, Offset};
 
 use super::*;
-use crate::decide::recovery::{UncleanRecoveryPolicy, replica_to_elect};
+use crate::decide::recovery::{Election, UncleanRecoveryPolicy, judge_election};
 
 const FLUSH_ON_ACK: &str = "flush.on.ack";
 
@@ -143,7 +143,11 @@ fn an_election_relies_only_on_a_replica_that_had_synced_before_its_crash() {
         });
         let policy =
             UncleanRecoveryPolicy::for_partition(&world.settings, &image, topic, partition, false);
-        let elected = replica_to_elect(&image, partition, policy, &reports, Duration::MAX);
-        assert_eq!(elected.is_some(), is_elected, "{steps:?}");
+        let election = judge_election(&image, partition, policy, &reports, Duration::MAX);
+        assert_eq!(
+            matches!(election, Election::Elect(_)),
+            is_elected,
+            "{steps:?}"
+        );
     }
 }

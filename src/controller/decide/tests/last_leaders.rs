@@ -2,6 +2,7 @@
 
 use ottla_metadata::ids::DIRECTORY_LOST;
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::problems::WaitReason;
 
 use super::*;
 use crate::driver::group::Group;
@@ -163,6 +164,20 @@ fn the_last_leader_is_elected_again_when_its_disk_recovers() {
             ]);
             assert_eq!(timed.leader(), Some(2), "{request:?} at level {level}");
         }
+    }
+}
+
+#[test]
+fn the_last_leader_is_named_alone_only_while_it_holds_the_others_back() {
+    for request in REQUESTS {
+        let mut timed = Timed::after_request(request);
+        let wait = |timed: &Timed| timed.world.wait_after(Vec::new(), Duration::ZERO);
+        assert_eq!(wait(&timed), (WaitReason::LastLeader, vec![2]));
+        timed.world.change_broker(1, BrokerState::Fenced);
+        assert_eq!(wait(&timed), (WaitReason::LastLeader, vec![2]));
+        timed.now = timed.now.saturating_add(SESSION_TIMEOUT);
+        timed.beat(3);
+        assert_eq!(wait(&timed), (WaitReason::EligibleReplica, vec![1, 2]));
     }
 }
 

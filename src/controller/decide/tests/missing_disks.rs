@@ -5,6 +5,7 @@ use std::sync::Arc;
 use ottla_metadata::feature::Feature;
 use ottla_metadata::ids::{DIRECTORY_DAMAGED, DIRECTORY_LOST};
 use ottla_storage::time::MonoMillis;
+use ottla_telemetry::problems::WaitReason;
 
 use super::*;
 use crate::Inquiry;
@@ -91,6 +92,8 @@ fn a_partition_waits_until_one_member_has_its_disk() {
         assert_eq!(answers, [Ok(()), AWAITED, AWAITED]);
         assert_eq!(world.report_directory(2, DIRECTORY_LOST, "t"), AWAITED);
         assert_eq!(world.recover(Inquiry::default(), [0, 0, 0]), None);
+        let wait = world.wait_after(Vec::new(), Duration::ZERO);
+        assert_eq!(wait, (WaitReason::MissingDisk, vec![2, 3]));
 
         world.start_with(2, &[1, 2], None);
         assert_eq!(world.report_disk(3, 1), Ok(()));

@@ -11,6 +11,7 @@ use ottla_metadata::snapshot;
 use ottla_storage::epoch_cache::EpochEntry;
 use ottla_storage::time::{MonoMillis, WallMillis};
 use ottla_storage::{LeaderEpoch, Offset};
+use ottla_telemetry::problems::WaitReason;
 
 use super::*;
 use crate::decide::recovery::{
@@ -129,6 +130,24 @@ impl TestCluster {
         waited: Duration,
     ) -> Option<i32> {
         self.elect_leader_from_log_reports(Inquiry::default(), logs, waited)
+    }
+
+    /// What the controller says about "t" once `waited` has passed since these `reports`.
+    pub(super) fn wait_after(
+        &self,
+        reports: Vec<LogReport>,
+        waited: Duration,
+    ) -> (WaitReason, Vec<i32>) {
+        let mut inquiry = Inquiry::default();
+        self.request_log_reports(&mut inquiry);
+        for report in reports {
+            inquiry.hear(MonoMillis::ZERO, self.partition_key(), report);
+        }
+        let now = MonoMillis::ZERO.saturating_add(waited);
+        let mut waits = inquiry.explain(now, &self.settings, &self.image, &self.sessions);
+        assert_eq!(waits.len(), 1, "{waits:?}");
+        let wait = waits.remove(0);
+        (wait.reason, wait.brokers)
     }
 
     fn recover_quorum(&mut self, logs: Vec<SurvivingLog>) {
@@ -845,4 +864,57 @@ fn an_operators_election_is_an_outsider_election_only_outside_the_isr() {
     assert_eq!(world.partition("t", 0).outsider_epoch, None);
     let epoch = world.elect_replica(1, -1).unwrap();
     assert_eq!(world.partition("t", 0).outsider_epoch, Some(epoch));
+}
+
+#[test]
+fn an_election_after_a_power_cut_says_what_it_waits_for() {
+    use WaitReason::{AllMembers, AllReplicas, AnyReplica, Due, Grace, LogReports, SyncedMember};
+    type Ids = &'static [i32];
+    let plain = ("flush.on.ack", "false");
+    let unclean = ALLOW_UNCLEAN_ELECTION;
+    // The setting, the brokers that are down, those with sound logs, those with logs in doubt, and
+    // the wait. Brokers 2 and 3 are the members.
+    let table: [(_, Ids, Ids, Ids, _, Ids); 11] = [
+        (plain, &[2, 3], &[1], &[], AllMembers, &[2, 3]),
+        (plain, &[3], &[2], &[], AllMembers, &[1, 3]),
+        (plain, &[], &[2, 3], &[], LogReports, &[1]),
+        (plain, &[1], &[2, 3], &[], Grace, &[1]),
+        (plain, &[], &[1, 2, 3], &[], Due, &[3]),
+        (FLUSH_ON_ACK, &[2, 3], &[1], &[], SyncedMember, &[2, 3]),
+        (FLUSH_ON_ACK, &[3], &[1], &[2], SyncedMember, &[3]),
+        (FLUSH_ON_ACK, &[3], &[1, 2], &[], Grace, &[3]),
+        (FLUSH_ON_ACK, &[1], &[], &[2, 3], AllReplicas, &[1]),
+        (unclean, &[2, 3], &[], &[], LogReports, &[1]),
+        (unclean, &[1, 2, 3], &[], &[], AnyReplica, &[1, 2, 3]),
+    ];
+    for row in table {
+        let (setting, down, sound, in_doubt, reason, brokers) = row;
+        let mut world = world_after_power_cut(&[setting]);
+        for id in down {
+            world.change_broker(u8::try_from(*id).unwrap(), BrokerState::Fenced);
+        }
+        let reports = sound.iter().chain(in_doubt).map(|id| LogReport {
+            is_in_doubt: in_doubt.contains(id),
+            ..world.log_report((*id, 0, (*id).into(), true))
+        });
+        let wait = world.wait_after(reports.collect(), IMMEDIATELY);
+        assert_eq!(wait, (reason, brokers.to_vec()), "{row:?}");
+    }
+}
+
+#[test]
+fn an_election_names_the_eligible_replicas_or_the_member_beside_an_unfinished_copy() {
+    let mut world = world_with_min_isr_2(&[]);
+    for id in 1..=3 {
+        world.change_broker(id, BrokerState::Fenced);
+    }
+    let wait = world.wait_after(Vec::new(), MUCH_LATER);
+    assert_eq!(wait, (WaitReason::EligibleReplica, vec![2, 3]));
+
+    let world = world_with_unfinished_copy(FEATURE_MAX);
+    let wait = world.wait_after(vec![world.log_report((4, 0, 10, true))], MUCH_LATER);
+    assert_eq!(wait, (WaitReason::UnfinishedCopy, vec![1]));
+    let now = MonoMillis::ZERO;
+    let waits = Inquiry::default().explain(now, &world.settings, &world.image, &world.sessions);
+    assert_eq!(waits[0].unfinished, [4]);
 }

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_config::describe::ConfigEntry;
+use ottla_controller::Settings;
 use ottla_metadata::BrokerId;
 use ottla_security::principal;
 use ottla_telemetry::facts::FACTS_RESOURCE;
 use ottla_telemetry::problems::{
-    Code, Listing, NOT_CHECKED_ENTRY, OF_NODE, PROBLEM_ENTRY, Problem, Severity,
+    Code, ELECTION_WAIT_ENTRY, ElectionWait, Listing, NOT_CHECKED_ENTRY, OF_NODE, PROBLEM_ENTRY,
+    Problem, Severity,
 };
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
@@ -40,13 +42,19 @@ const PROBLEMS_PER_CODE_MAX: usize = 100;
 
 pub(super) async fn problems_as_config_entries(
     cx: &Context,
-    name: &str,
+    resource: &DescribeConfigsResource<'_>,
 ) -> Result<Vec<ConfigEntry>, ErrorCode> {
     if !authorize(cx, Operation::Describe, Resource::Cluster) {
         return Err(ErrorCode::ClusterAuthorizationFailed);
     }
-    let mut listing = match name.strip_prefix(OF_NODE) {
-        Some(id) if id.parse() == Ok(cx.broker.id.get()) => local_problems(cx).await,
+    let mut listing = match resource.resource_name.strip_prefix(OF_NODE) {
+        Some(id) if id.parse() == Ok(cx.broker.id.get()) => {
+            let (listing, election_waits) = tokio::join!(local_problems(cx), election_waits(cx));
+            Listing {
+                election_waits,
+                ..listing
+            }
+        }
         // The request names another broker, but the client reached this node at that broker's
         // advertised address.
         Some(_) => return Err(ErrorCode::BrokerNotAvailable),
@@ -81,6 +89,13 @@ pub(super) async fn problems_as_config_entries(
             .iter()
             .map(|it| json_config_entry(NOT_CHECKED_ENTRY, it)),
     );
+    let mut keys = resource.configuration_keys.iter().flatten();
+    if keys.any(|key| key == ELECTION_WAIT_ENTRY) {
+        let waits = listing.election_waits.iter();
+        let visible =
+            waits.filter(|it| permits(cx, Operation::Describe, Resource::Topic(&it.topic)));
+        entries.extend(visible.map(|it| json_config_entry(ELECTION_WAIT_ENTRY, it)));
+    }
     Ok(entries)
 }
 
@@ -139,6 +154,23 @@ async fn local_problems(cx: &Context) -> Listing {
     listing
 }
 
+/// Empty unless this node is the controller, and finds the time.
+async fn election_waits(cx: &Context) -> Vec<ElectionWait> {
+    let broker = cx.broker.clone();
+    if broker.confirmed_quorum_leader() != Some(members::node_id(broker.id)) {
+        return Vec::new();
+    }
+    let found = spawn_blocking(move || {
+        let settings = Settings::new(&broker.config);
+        let controller = &broker.admin.controller;
+        controller.election_waits(&settings, &broker.metadata.image())
+    });
+    match timeout(LOCAL_CHECK_TIMEOUT, found).await {
+        Ok(Ok(waits)) => waits,
+        _ => Vec::new(),
+    }
+}
+
 async fn dedicated_controller_problems(cx: &Context) -> Listing {
     let image = cx.broker.metadata.image();
     let quorum = cx.broker.admin.quorum.metrics();
@@ -173,7 +205,11 @@ async fn fetch_controller_problems(cx: Context, id: BrokerId) -> Option<Listing>
         resources: vec![DescribeConfigsResource {
             resource_type: FACTS_RESOURCE,
             resource_name: format!("{OF_NODE}{id}").into(),
-            configuration_keys: None,
+            configuration_keys: Some(
+                [PROBLEM_ENTRY, NOT_CHECKED_ENTRY, ELECTION_WAIT_ENTRY]
+                    .map(Into::into)
+                    .into(),
+            ),
         }],
         ..DescribeConfigsRequest::default()
     };
