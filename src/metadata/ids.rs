@@ -4,6 +4,7 @@
 //! for "none", the code uses an `Option`.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::str::FromStr;
 
 use ottla_storage::ids::{DirectoryId, LogId, ParseIdError};
@@ -12,7 +13,7 @@ use uuid::Uuid;
 macro_rules! non_negative_newtype {
     ($(#[$doc:meta])* $name:ident($raw:ty)) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
         pub struct $name($raw);
 
         impl $name {
@@ -56,6 +57,7 @@ macro_rules! non_negative_newtype {
 
 non_negative_newtype! {
     /// The id of a node.
+    #[derive(Hash)]
     BrokerId(i32)
 }
 
@@ -67,6 +69,7 @@ non_negative_newtype! {
 
 non_negative_newtype! {
     /// The number of a partition within its topic. Partitions are numbered consecutively from 0.
+    #[derive(Hash)]
     PartitionIndex(i32)
 }
 
@@ -74,6 +77,31 @@ non_negative_newtype! {
     /// The version of a partition's metadata. Every `PartitionChange` increases it by one
     /// (invariant M2).
     PartitionEpoch(i32)
+}
+
+impl BrokerEpoch {
+    /// Precedes the number in a hash, so that a hasher can tell an epoch from other numbers. The
+    /// exhaustive check relies on that.
+    pub const HASH_PREFIX: &[u8] = b"BrokerEpoch";
+}
+
+impl Hash for BrokerEpoch {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write(Self::HASH_PREFIX);
+        state.write_i64(self.0);
+    }
+}
+
+impl PartitionEpoch {
+    /// Like [`BrokerEpoch::HASH_PREFIX`].
+    pub const HASH_PREFIX: &[u8] = b"PartitionEpoch";
+}
+
+impl Hash for PartitionEpoch {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write(Self::HASH_PREFIX);
+        state.write_i64(self.0.into());
+    }
 }
 
 impl PartitionIndex {

@@ -15,7 +15,6 @@ use ottla::replica::core::effect;
 use ottla::replica::replication_settings;
 use uuid::Uuid;
 
-use super::fingerprint::FIRST_COUNTER;
 use super::node::{Mount, Node};
 
 pub(super) const BROKER_COUNT: usize = 3;
@@ -118,8 +117,7 @@ fn first_records(shape: Shape, topic: TopicId) -> Vec<Record> {
     for node in &nodes {
         let registration = BrokerImage {
             id: node.id,
-            epoch: BrokerEpoch::from_wire((FIRST_COUNTER + node.id.get()).into())
-                .unwrap_or_default(),
+            epoch: BrokerEpoch::from_wire(node.id.get().into()).unwrap_or_default(),
             incarnation: Incarnation(Uuid::max()),
             registered_at: ImageVersion::default(),
             endpoints: Vec::new(),
@@ -153,7 +151,7 @@ fn first_records(shape: Shape, topic: TopicId) -> Vec<Record> {
             adding: Vec::new(),
             removing: Vec::new(),
             leader_epoch: 0,
-            partition_epoch: FIRST_COUNTER,
+            partition_epoch: 1,
             recovering: false,
         },
     });
