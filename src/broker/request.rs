@@ -1,4 +1,4 @@
-//! What every request passes through: routing, permissions, quotas, the audit log and error codes.
+//! What every request passes through: routing, permissions, limits, quotas, the audit log and error codes.
 
 pub(crate) mod admin_error;
 pub mod apis;
@@ -7,6 +7,7 @@ pub(crate) mod authorize;
 pub mod context;
 pub mod dispatch;
 pub(crate) mod error_code;
+pub(crate) mod limits;
 pub mod metrics;
 pub(crate) mod own_loggers;
 pub(crate) mod partitions;

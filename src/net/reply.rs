@@ -23,7 +23,7 @@ use ottla_storage::FileRange;
 use ottla_storage::fs::File;
 use ottla_wire::api::ApiKey;
 use ottla_wire::header::HeaderError;
-use ottla_wire::reader::DecodeError;
+use ottla_wire::reader::{DecodeError, Excess};
 use ottla_wire::writer::{EncodeError, Segments};
 
 /// A guard for the memory that a request has reserved in the listener's budget. The memory is
@@ -152,6 +152,17 @@ pub enum CloseReason {
         api: ApiKey,
         /// The decoding error.
         source: DecodeError,
+    },
+    /// The node has too little memory to answer a request of this size.
+    #[error(
+        "the {api} request has {excess}, which is too much for this node's memory; make the client send smaller requests, \
+         or give the node more memory"
+    )]
+    TooLarge {
+        /// The request's API.
+        api: ApiKey,
+        /// The limit that the request exceeds.
+        excess: Excess,
     },
     /// A produce request with `acks=0` has failed. Closing the connection is the only way to tell
     /// the client.

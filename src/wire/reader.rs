@@ -3,6 +3,9 @@
 //! W1: nothing here panics or recurses; every length is compared with the bytes that remain before
 //! anything is taken or reserved; what is reserved is paid out of a budget of about eight times the
 //! input. Strings and bytes are borrowed from the input, but for strings that are not UTF-8.
+//!
+//! A node takes far more memory to answer a request than to decode it, so a reader can also be given
+//! [`Limits`] that do not grow with the input.
 #![allow(
     clippy::missing_errors_doc,
     reason = "each call can only say that the bytes are not what it reads, as `DecodeError`"
@@ -14,6 +17,42 @@ use crate::{Uuid, error_code::ErrorCode, records::Records};
 
 /// Strings may be this long in every version of the protocol, compact ones too.
 pub(crate) const STRING_BYTES_MAX: usize = 0x7fff;
+
+/// An entry counts once more for every so many bytes of the longest string above it. Error messages
+/// and lookup keys repeat a topic's name for each partition.
+const NAME_BYTES_PER_ENTRY: usize = 512;
+/// The bytes that each element of an array below `Limits::entry_depth` counts for.
+const VALUE_BYTES: usize = 32;
+
+/// How much a message may contain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// The most *entries*, which are the elements of all arrays down to `entry_depth`.
+    pub entries: usize,
+    /// How many levels of nested arrays hold entries. Deeper arrays hold an entry's values, such as
+    /// the replicas of a partition, which get no answers of their own.
+    pub entry_depth: usize,
+    /// The most bytes of all strings and values. Records do not count.
+    pub bytes: usize,
+}
+
+impl Limits {
+    /// Limits that no message reaches.
+    pub const NONE: Self = Self {
+        entries: usize::MAX,
+        entry_depth: usize::MAX,
+        bytes: usize::MAX,
+    };
+}
+
+/// The limit that a message exceeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Excess {
+    #[error("more than {max} entries, such as topics, partitions or groups")]
+    Entries { max: usize },
+    #[error("more than {max} bytes, not counting records")]
+    Bytes { max: usize },
+}
 
 /// Why bytes are not a message; `at` is the position of the fault, counted from the first byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,6 +79,8 @@ pub enum DecodeError {
     OverBudget { at: usize, count: usize },
     #[error("{left} bytes are left over at byte {at}")]
     LeftOver { at: usize, left: usize },
+    #[error("the message has {0}")]
+    OverLimit(Excess),
 }
 
 type Result<T> = std::result::Result<T, DecodeError>;
@@ -55,6 +96,14 @@ pub struct Reader<'a> {
     is_flexible: bool,
     /// Bytes that arrays and copied strings may still reserve.
     budget: usize,
+    limits: Limits,
+    /// What has been counted against `limits`.
+    entry_count: usize,
+    byte_count: usize,
+    /// How many arrays enclose the position.
+    depth: usize,
+    /// The length of the longest string so far in the structs that enclose the position.
+    longest_name: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -65,6 +114,11 @@ impl<'a> Reader<'a> {
     }
 
     pub fn new(data: &'a [u8]) -> Self {
+        Self::with_limits(data, Limits::NONE)
+    }
+
+    /// A reader that fails with `OverLimit` before it allocates anything beyond `limits`.
+    pub fn with_limits(data: &'a [u8], limits: Limits) -> Self {
         let budget = Self::budget_of(data.len());
         Self {
             data,
@@ -72,6 +126,11 @@ impl<'a> Reader<'a> {
             end: data.len(),
             is_flexible: false,
             budget,
+            limits,
+            entry_count: 0,
+            byte_count: 0,
+            depth: 0,
+            longest_name: 0,
         }
     }
 
@@ -187,6 +246,7 @@ impl<'a> Reader<'a> {
         }
         let bytes = self.take(length)?;
         if let Ok(text) = str::from_utf8(bytes) {
+            self.count_string(length)?;
             return Ok(Some(text.into()));
         }
         // Not `String::from_utf8_lossy`: it grows its copy by doubling, and the size must be known
@@ -201,10 +261,41 @@ impl<'a> Reader<'a> {
         if size > STRING_BYTES_MAX {
             return Err(DecodeError::StringTooLong { at, length: size });
         }
+        self.count_string(size)?;
         self.reserve(at, length, size)?;
         let mut text = String::with_capacity(size);
         text.extend(parts);
         Ok(Some(text.into()))
+    }
+
+    fn count_string(&mut self, length: usize) -> Result<()> {
+        self.longest_name = self.longest_name.max(length);
+        self.count_bytes(length)
+    }
+
+    fn count_bytes(&mut self, bytes: usize) -> Result<()> {
+        let max = self.limits.bytes;
+        self.byte_count = self.byte_count.saturating_add(bytes);
+        if self.byte_count > max {
+            return Err(DecodeError::OverLimit(Excess::Bytes { max }));
+        }
+        Ok(())
+    }
+
+    /// Counts the elements of an array that begins at the current depth.
+    fn count_elements(&mut self, count: usize) -> Result<()> {
+        if self.depth >= self.limits.entry_depth {
+            return self.count_bytes(count.saturating_mul(VALUE_BYTES));
+        }
+        let max = self.limits.entries;
+        let weight = 1 + self.longest_name / NAME_BYTES_PER_ENTRY;
+        self.entry_count = self
+            .entry_count
+            .saturating_add(count.saturating_mul(weight));
+        if self.entry_count > max {
+            return Err(DecodeError::OverLimit(Excess::Entries { max }));
+        }
+        Ok(())
     }
 
     /// Takes `bytes` out of the budget for the array or string of length `count` at `at`.
@@ -262,11 +353,16 @@ impl<'a> Reader<'a> {
                 remaining,
             });
         }
+        self.count_elements(count)?;
         self.reserve(at, count, count.saturating_mul(size_of::<T>()))?;
         let mut elements = Vec::with_capacity(count);
+        let longest_name = self.longest_name;
+        self.depth += 1;
         for _ in 0..count {
             elements.push(each(self)?);
+            self.longest_name = longest_name;
         }
+        self.depth -= 1;
         Ok(Some(elements))
     }
 

@@ -16,7 +16,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
     Reply::held(async move {
         let call = match RegistryCall::decode(&mut body.reader(), cx.version) {
             Ok(call) => call,
-            Err(error) => return cx.close_as_malformed(error),
+            Err(error) => return cx.close_as_undecodable(error),
         };
         let response = handle(&cx, call).await;
         cx.respond(|writer| response.encode(writer, cx.version))

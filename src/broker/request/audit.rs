@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 
 use ottla_metadata::MetadataImage;
 use ottla_security::audit::Act;
-use ottla_security::client::Login;
 use ottla_security::{principal, shortened};
 use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
@@ -55,22 +54,11 @@ fn classify_for_audit(cx: &Context, body: &Body) -> Option<AuditedRequestKind> {
 /// operator who aborts a transaction. The sender counts as a coordinator if it has a node's
 /// principal, or uses the same user, listener and client id as this node would.
 fn is_marker_from_coordinator(cx: &Context) -> bool {
-    if cx.api != ApiKey::WriteTxnMarkers {
-        return false;
-    }
-    let broker = &cx.broker;
-    let connection = &cx.connection;
-    let has_own_user = match &broker.security.to_brokers.login {
-        Some(Login::Password(own)) => {
-            principal::user_name(&connection.principal) == Some(&own.user)
-        }
-        _ => !broker.security.access.knows_nodes(),
-    };
-    principal::is_node(&connection.principal)
-        || (has_own_user
-            && broker.config.has_other_nodes()
-            && *connection.listener == *broker.config.inter_broker_listener
-            && cx.client_id.as_deref() == Some(crate::peers::CLIENT_ID))
+    cx.api == ApiKey::WriteTxnMarkers
+        && (principal::is_node(&cx.connection.principal)
+            || (cx.is_connected_like_a_node()
+                && cx.broker.config.has_other_nodes()
+                && cx.client_id.as_deref() == Some(crate::peers::CLIENT_ID)))
 }
 
 /// Passes the request to `route`. If the request must be audited, writes its outcome to the audit
@@ -79,10 +67,7 @@ pub(crate) fn route_and_audit(cx: Context, body: Body, route: fn(Context, Body) 
     let Some(mut subject) = classify_for_audit(&cx, &body) else {
         return route(cx, body);
     };
-    let request = Body {
-        frame: body.frame.clone(),
-        start: body.start,
-    };
+    let request = body.clone();
     let recorded = tokio::task::spawn_local(async move {
         if let AuditedRequestKind::Intervention(it) = &mut subject
             && !it.check_needs_audit(&cx).await

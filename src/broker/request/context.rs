@@ -16,6 +16,7 @@ use ottla_controller::ControllerError;
 use ottla_coordinator::Caller;
 use ottla_metadata::quota::QuotaKey;
 use ottla_replica::ReplicaKey;
+use ottla_security::client::Login;
 use ottla_security::groups::{Groups, Membership};
 use ottla_security::principal;
 use ottla_storage::{LeaderEpoch, ProducerEpoch, ProducerId, Sequence};
@@ -24,7 +25,7 @@ use ottla_wire::api::ApiKey;
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::frame;
 use ottla_wire::own_client::is_own_client;
-use ottla_wire::reader::{DecodeError, Reader};
+use ottla_wire::reader::{DecodeError, Limits, Reader};
 use ottla_wire::writer::Writer;
 
 use super::quota::{Allowance, is_exempt_from_quotas};
@@ -188,15 +189,18 @@ pub(crate) struct Context {
 }
 
 /// A request's frame and where its body starts.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Body {
     pub(crate) frame: BytesMut,
     pub(crate) start: usize,
+    /// What the body may contain: see [`limits`](super::limits).
+    pub(crate) limits: Limits,
 }
 
 impl Body {
     pub(crate) fn reader(&self) -> Reader<'_> {
-        Reader::new(self.frame.get(self.start..).unwrap_or_default())
+        let bytes = self.frame.get(self.start..).unwrap_or_default();
+        Reader::with_limits(bytes, self.limits)
     }
 }
 
@@ -226,6 +230,19 @@ impl Context {
     /// `--secret-file` has a node's principal too.
     pub(crate) fn is_internal_request(&self) -> bool {
         principal::is_node(&self.connection.principal) && self.connection.peer.port() == 0
+    }
+
+    /// Whether the client uses the same user and listener as this node does for its own requests to
+    /// other brokers. Without a shared secret, nothing else tells a node from a client.
+    pub(crate) fn is_connected_like_a_node(&self) -> bool {
+        let broker = &self.broker;
+        let has_own_user = match &broker.security.to_brokers.login {
+            Some(Login::Password(own)) => {
+                principal::user_name(&self.connection.principal) == Some(&own.user)
+            }
+            _ => !broker.security.access.knows_nodes(),
+        };
+        has_own_user && *self.connection.listener == *broker.config.inter_broker_listener
     }
 
     /// Identifies the client, so that a coordinator can count the state that this request creates
@@ -344,11 +361,13 @@ impl Context {
         self.connection.allowance.remaining_throttle()
     }
 
-    /// Returns the reply that closes the connection because the request's body is malformed.
-    pub(crate) fn close_as_malformed(&self, source: DecodeError) -> Reply {
-        Reply::Close(CloseReason::Body {
-            api: self.api,
-            source,
+    /// Returns the reply that closes the connection because the request's body is malformed or too
+    /// large.
+    pub(crate) fn close_as_undecodable(&self, source: DecodeError) -> Reply {
+        let api = self.api;
+        Reply::Close(match source {
+            DecodeError::OverLimit(excess) => CloseReason::TooLarge { api, excess },
+            _ => CloseReason::Body { api, source },
         })
     }
 }

@@ -29,10 +29,10 @@ use ottla_wire::private;
 use ottla_wire::reader::Reader;
 
 use super::apis::{is_for_controller, is_served_on_quorum_listener};
-use super::audit;
 use super::context::{Body, ConnectionContext, Context};
 use super::metrics::RequestKind;
 use super::quota::{QuotaMeter, count_as_f64, is_exempt_from_quotas};
+use super::{audit, limits};
 use crate::reply::{CloseReason, Holding, Reply, Served, Service};
 use crate::threads::core::Core;
 use crate::threads::long_requests::LongRequestPool;
@@ -234,7 +234,15 @@ impl Dispatcher {
         let start = reader.position();
         let is_served = header.is_served();
         let cx = self.request_context(&header, holding);
-        let body = Body { frame, start };
+        let body = match limits::admit(&cx, frame, start) {
+            Ok(body) => body,
+            Err(excess) => {
+                return Reply::Close(CloseReason::TooLarge {
+                    api: cx.api,
+                    excess,
+                });
+            }
+        };
         if is_served {
             audit::route_and_audit(cx, body, route)
         } else {
@@ -455,7 +463,7 @@ macro_rules! handle {
             let mut reader = $body.reader();
             let request = match messages::$module::$request::decode(&mut reader, $cx.version) {
                 Ok(request) => request,
-                Err(error) => return $cx.close_as_malformed(error),
+                Err(error) => return $cx.close_as_undecodable(error),
             };
             let response = handler::$area::$module::handle(&$cx, request).await;
             $cx.respond(|writer| response.encode(writer, $cx.version))

@@ -69,11 +69,7 @@ pub(crate) async fn forward_if_authorized(cx: Context, body: Body) -> Reply {
         forward_error: Some(ControllerError::NotController { leader: None }),
         ..cx.clone()
     };
-    let copy = Body {
-        frame: body.frame.clone(),
-        start: body.start,
-    };
-    let rehearsed = handle_locally(rehearsal, copy).settled().await;
+    let rehearsed = handle_locally(rehearsal, body.clone()).settled().await;
     if !matches!(rehearsed, Reply::Ready(_)) {
         rehearsed
     } else if has_denied.load(Ordering::Relaxed) {
@@ -201,6 +197,7 @@ pub(crate) fn rebuild_request_with_body(body: &Body, encode: &dyn Fn(&mut Writer
     Some(Body {
         frame: BytesMut::from(writer.finish().ok()?.into_bytes()?),
         start: body.start,
+        limits: body.limits,
     })
 }
 

@@ -139,7 +139,7 @@ struct AdmittedFetch {
 pub(crate) fn start_fetch(cx: Context, body: Body) -> Reply {
     let mut fetch = match decode_fetch(&cx, &body) {
         Ok(fetch) => fetch,
-        Err(error) => return cx.close_as_malformed(error),
+        Err(error) => return cx.close_as_undecodable(error),
     };
     drop(body);
     let learned = &cx.connection.learned;

@@ -134,7 +134,7 @@ impl ResolvedRequest {
 pub(crate) fn start(cx: Context, body: Body) -> Reply {
     let resolved = match resolve_request(&cx, &body) {
         Ok(resolved) => resolved,
-        Err(error) => return cx.close_as_malformed(error),
+        Err(error) => return cx.close_as_undecodable(error),
     };
     if !resolved.is_behind && !cx.broker.contact.is_catching_up_after_pause(clock::mono()) {
         return validate_and_append(cx, body.frame, resolved);
@@ -147,7 +147,7 @@ pub(crate) fn start(cx: Context, body: Body) -> Reply {
         }
         match resolve_request(&cx, &body) {
             Ok(resolved) => validate_and_append(cx, body.frame, resolved),
-            Err(error) => cx.close_as_malformed(error),
+            Err(error) => cx.close_as_undecodable(error),
         }
     })
 }
@@ -164,7 +164,7 @@ pub(crate) fn refuse_unsupported_version(cx: &Context, body: &Body) -> Reply {
     let mut reader = body.reader();
     let request = match ProduceRequest::decode(&mut reader, cx.version) {
         Ok(request) => request,
-        Err(error) => return cx.close_as_malformed(error),
+        Err(error) => return cx.close_as_undecodable(error),
     };
     if request.acks == 0 {
         return Reply::Close(CloseReason::UnacknowledgedProduceFailed);

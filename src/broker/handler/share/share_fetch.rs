@@ -39,7 +39,7 @@ struct StartedFetch {
 pub(crate) fn start(cx: Context, body: &Body) -> Reply {
     let request = match ShareFetchRequest::decode(&mut body.reader(), cx.version) {
         Ok(request) => request,
-        Err(error) => return cx.close_as_malformed(error),
+        Err(error) => return cx.close_as_undecodable(error),
     };
     let number = |value| u64::try_from(value).unwrap_or(0);
     let max_bytes = number(request.max_bytes).min(cx.broker.config.broker.fetch_size_max.into());

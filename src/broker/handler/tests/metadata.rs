@@ -341,7 +341,11 @@ fn a_response_with_many_partitions_is_built_on_another_thread() {
             let cx = world.context(ApiKey::Metadata, 12);
             let found = crate::handler::topics::metadata::is_expensive_to_answer(
                 &cx,
-                &Body { frame, start: 0 },
+                &Body {
+                    frame,
+                    start: 0,
+                    limits: ottla_wire::reader::Limits::NONE,
+                },
             );
             assert_eq!(found, is_long, "{name:?}");
         }

@@ -12,6 +12,7 @@ mod dispatch;
 mod emit;
 mod every;
 mod generated;
+mod limits;
 mod other_codec;
 mod random;
 mod schema;
