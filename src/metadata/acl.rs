@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::ControlFlow;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -202,12 +203,29 @@ impl AclFilter {
     }
 }
 
-/// The ACLs that each filter matches. Tools send one filter for each ACL, so this looks the filters up
-/// instead of trying all of them on every ACL.
+/// The ACLs that each filter matches.
 pub fn matches_of_each<'a>(
     filters: &[AclFilter],
     acls: impl Iterator<Item = &'a Acl>,
 ) -> Vec<Vec<Acl>> {
+    let mut matches = vec![Vec::new(); filters.len()];
+    let _ = visit_matches(filters, acls, |position, acl| {
+        if let Some(found) = matches.get_mut(position) {
+            found.push(acl.clone());
+        }
+        ControlFlow::Continue(())
+    });
+    matches
+}
+
+/// Calls `visit` with the position of each filter and each ACL that it matches, until `visit` breaks.
+/// Tools send one filter for each ACL, so this looks the filters up instead of trying all of them on
+/// every ACL.
+pub fn visit_matches<'a>(
+    filters: &[AclFilter],
+    acls: impl Iterator<Item = &'a Acl>,
+    mut visit: impl FnMut(usize, &'a Acl) -> ControlFlow<()>,
+) -> ControlFlow<()> {
     let mut by_exact_name = BTreeMap::<_, Vec<usize>>::new();
     let mut by_covered_name = BTreeMap::<_, Vec<usize>>::new();
     for (position, filter) in filters.iter().enumerate() {
@@ -218,7 +236,6 @@ pub fn matches_of_each<'a>(
         };
         positions.push(position);
     }
-    let mut matches = vec![Vec::new(); filters.len()];
     for acl in acls {
         let name = acl.name.as_str();
         let principal = Some(acl.principal.as_str());
@@ -236,15 +253,13 @@ pub fn matches_of_each<'a>(
                 .take_while(|((other, name), _)| *other == whose && acl.covers(name))
                 .map(|(_, positions)| positions);
             for &position in exact.into_iter().flatten().chain(covered).flatten() {
-                if let Some((filter, found)) = filters.get(position).zip(matches.get_mut(position))
-                    && filter.matches(acl)
-                {
-                    found.push(acl.clone());
+                if filters.get(position).is_some_and(|it| it.matches(acl)) {
+                    visit(position, acl)?;
                 }
             }
         }
     }
-    matches
+    ControlFlow::Continue(())
 }
 
 #[cfg(test)]

@@ -22,9 +22,10 @@ use ottla_wire::messages::describe_configs::{
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 
-use crate::handler::configs::config_resource::{check_access, parse_resource};
+use crate::handler::configs::config_resource::{RESOURCE_TYPE_TOPIC, check_access, parse_resource};
 use crate::handler::configs::loggers;
 use crate::handler::monitoring::{activity, node_facts};
+use crate::handler::repeated::{ANSWER_TOO_LARGE, AnswerBudget};
 use crate::handler::security::access_status;
 use crate::request::authorize::Operation;
 use crate::request::context::Context;
@@ -40,10 +41,16 @@ pub(crate) async fn handle<'r>(
     let mut results = Vec::with_capacity(request.resources.len());
     let mut has_activity = false;
     let mut has_facts = false;
+    let mut budget = AnswerBudget::new();
     for resource in request.resources {
         let is_activity = resource.resource_type == ACTIVITY_RESOURCE;
         let is_facts = resource.resource_type == FACTS_RESOURCE;
-        let found = if is_facts && !std::mem::replace(&mut has_facts, true) {
+        // Any name yields the settings of a group, so only topics count as different resources.
+        let topic =
+            (resource.resource_type == RESOURCE_TYPE_TOPIC).then(|| resource.resource_name.clone());
+        let found = if let Err(code) = budget.admit(cx, (resource.resource_type, topic)) {
+            Err((code, Some(ANSWER_TOO_LARGE.into())))
+        } else if is_facts && !std::mem::replace(&mut has_facts, true) {
             let found = node_facts::facts_as_config_entries(cx, &resource).await;
             found.map_err(|code| (code, None))
         } else if !is_activity {
@@ -73,12 +80,19 @@ pub(crate) async fn handle<'r>(
             result.error_message =
                 activity::incomplete_group_list_warning(cx, &result.resource_name).map(Into::into);
         }
+        budget.spend(result.configs.iter().map(size_of_config).sum());
         results.push(result);
     }
     DescribeConfigsResponse {
         throttle_time_ms: 0,
         results,
     }
+}
+
+fn size_of_config(config: &DescribeConfigsResourceResult<'_>) -> usize {
+    let value_bytes = config.value.as_deref().map_or(0, str::len);
+    let one = size_of_val(config) + config.name.len() + value_bytes;
+    one * (1 + config.synonyms.len()) + config.documentation.as_deref().map_or(0, str::len)
 }
 
 /// The optional fields that the client has requested for each config.

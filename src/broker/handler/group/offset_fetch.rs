@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use crate::ToErrorCode as _;
 use crate::handler::group;
+use crate::handler::repeated::AnswerBudget;
 use crate::request::authorize::{Operation, Resource, authorize, permits};
 use crate::request::context::Context;
 
@@ -30,10 +31,14 @@ const FIRST_VERSION_WITH_MULTIPLE_GROUPS: i16 = 8;
 /// The first version that identifies topics by id instead of by name.
 const FIRST_VERSION_WITH_TOPIC_IDS: i16 = 10;
 
+/// Limits the copies of the offsets' metadata strings. The key is a group and a partition.
+type MetadataBudget = AnswerBudget<(Arc<str>, TopicPartition)>;
+
 pub(crate) async fn handle<'r>(
     cx: &Context,
     request: OffsetFetchRequest<'r>,
 ) -> OffsetFetchResponse<'r> {
+    let mut budget = MetadataBudget::new();
     if cx.version >= FIRST_VERSION_WITH_MULTIPLE_GROUPS {
         let mut groups = Vec::with_capacity(request.groups.len());
         let mut listed = BTreeSet::new();
@@ -43,7 +48,7 @@ pub(crate) async fn handle<'r>(
             if asked.topics.is_none() && !listed.insert(asked.group_id.clone()) {
                 continue;
             }
-            groups.push(fetch_group_offsets(cx, asked, request.require_stable).await);
+            groups.push(fetch_group_offsets(cx, asked, request.require_stable, &mut budget).await);
         }
         return OffsetFetchResponse {
             groups,
@@ -65,7 +70,7 @@ pub(crate) async fn handle<'r>(
     };
     let partitions =
         (cx.version < FIRST_VERSION_WITH_GROUP_LEVEL_ERROR).then(|| asked.topics.clone());
-    let answer = fetch_group_offsets(cx, asked, request.require_stable).await;
+    let answer = fetch_group_offsets(cx, asked, request.require_stable, &mut budget).await;
     let topics = match partitions.flatten() {
         Some(asked) if answer.error_code != ErrorCode::None => {
             let topics = asked.into_iter();
@@ -102,6 +107,7 @@ async fn fetch_group_offsets<'r>(
     cx: &Context,
     asked: OffsetFetchRequestGroup<'r>,
     require_stable: bool,
+    budget: &mut MetadataBudget,
 ) -> OffsetFetchResponseGroup<'r> {
     let refused = |group_id, error_code| OffsetFetchResponseGroup {
         group_id,
@@ -151,6 +157,10 @@ async fn fetch_group_offsets<'r>(
                     by_topic.filter_map(|all| Some((all.first()?.of.topic.clone(), all.len()))),
                 );
             }
+            let group = group::owned_str(&asked.group_id);
+            let offsets = offsets
+                .into_iter()
+                .map(|offset| partition_response_within(cx, budget, &group, offset));
             // As in Kafka, topics are listed in request order, with the refused topics last.
             let mut answers = topic_responses(cx, allowed, offsets);
             answers.extend(denied);
@@ -229,9 +239,8 @@ fn authorized_topic_name(
 fn topic_responses(
     cx: &Context,
     counts: Vec<(Arc<str>, usize)>,
-    offsets: Vec<FetchedOffset>,
+    mut offsets: impl Iterator<Item = OffsetFetchResponsePartitions<'static>>,
 ) -> Vec<OffsetFetchResponseTopics<'static>> {
-    let mut offsets = offsets.into_iter().map(partition_response);
     let image = cx.broker.metadata.load();
     let by_topic = counts.into_iter().filter_map(|(name, count)| {
         let partitions = offsets.by_ref().take(count).collect();
@@ -248,6 +257,22 @@ fn topic_responses(
         })
     });
     by_topic.collect()
+}
+
+fn partition_response_within(
+    cx: &Context,
+    budget: &mut MetadataBudget,
+    group: &Arc<str>,
+    offset: FetchedOffset,
+) -> OffsetFetchResponsePartitions<'static> {
+    let metadata_bytes = offset.committed.as_ref().map_or(0, |it| it.metadata.len());
+    if metadata_bytes > 0 {
+        if let Err(code) = budget.admit(cx, (group.clone(), offset.of.clone())) {
+            return partition_response_without_offset(offset.of.partition, code);
+        }
+        budget.spend(metadata_bytes);
+    }
+    partition_response(offset)
 }
 
 fn partition_response(offset: FetchedOffset) -> OffsetFetchResponsePartitions<'static> {

@@ -1,6 +1,8 @@
 //! `DeleteAcls`: deletes the ACLs that match the filters, and returns them.
 
-use ottla_metadata::acl::{Acl, AclFilter};
+use std::ops::ControlFlow;
+
+use ottla_metadata::acl::{Acl, AclFilter, visit_matches};
 use ottla_wire::error_code::ErrorCode;
 use ottla_wire::messages::delete_acls::{
     DeleteAclsFilterResult, DeleteAclsMatchingAcl, DeleteAclsRequest, DeleteAclsResponse,
@@ -9,6 +11,7 @@ use ottla_wire::messages::delete_acls::{
 use super::{
     Failure, acl_fields, ask_controller, check_access_to_acl_apis, error_code_and_message,
 };
+use crate::handler::repeated::{ANSWER_TOO_LARGE, AnswerBudget};
 use crate::request::authorize::Operation;
 use crate::request::context::Context;
 
@@ -26,6 +29,8 @@ pub(crate) async fn handle<'r>(
     let valid: Vec<AclFilter> = checked.iter().flatten().cloned().collect();
     let deleted = if valid.is_empty() {
         Ok(Vec::new())
+    } else if is_answer_too_large(cx, &valid) {
+        Err(Failure::invalid_request(ANSWER_TOO_LARGE))
     } else {
         ask_controller(cx, cx.broker.admin.controller.delete_acls(valid)).await
     };
@@ -50,6 +55,21 @@ pub(crate) async fn handle<'r>(
         throttle_time_ms: 0,
         filter_results: results.collect(),
     }
+}
+
+/// The answer lists an ACL once for each filter that matches it.
+fn is_answer_too_large(cx: &Context, filters: &[AclFilter]) -> bool {
+    let image = cx.broker.metadata.image();
+    let mut budget = AnswerBudget::new();
+    let visited = visit_matches(filters, image.acls().iter(), |_, acl| {
+        if budget.admit(cx, acl).is_err() {
+            return ControlFlow::Break(());
+        }
+        let text_bytes = acl.name.len() + acl.principal.len() + acl.host.len();
+        budget.spend(size_of::<DeleteAclsMatchingAcl<'_>>() + text_bytes);
+        ControlFlow::Continue(())
+    });
+    visited.is_break()
 }
 
 fn to_matching_acl<'r>(acl: Acl) -> DeleteAclsMatchingAcl<'r> {

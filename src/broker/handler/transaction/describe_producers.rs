@@ -14,6 +14,7 @@ use ottla_wire::messages::describe_producers::{
     TopicResponse,
 };
 
+use crate::handler::repeated::AnswerBudget;
 use crate::request::authorize::{Operation, find_allowed_topic};
 use crate::request::context::Context;
 use crate::request::partitions::{
@@ -25,14 +26,19 @@ pub(crate) async fn handle<'r>(
     request: DescribeProducersRequest<'r>,
 ) -> DescribeProducersResponse<'r> {
     let mut response = DescribeProducersResponse::default();
+    let mut budget = AnswerBudget::new();
     for asked in request.topics {
         let topic = find_readable_topic(cx, &asked.name);
         let mut partitions = Vec::with_capacity(asked.partition_indexes.len());
         for partition_index in asked.partition_indexes {
             let producers = match &topic {
-                Ok(topic) => partition_producers(cx, topic, partition_index).await,
+                Ok(topic) => match budget.admit(cx, (topic.id(), partition_index)) {
+                    Ok(()) => partition_producers(cx, topic, partition_index).await,
+                    Err(code) => Err(code),
+                },
                 Err(code) => Err(*code),
             };
+            budget.spend(producers.as_ref().map_or(0, Vec::len) * size_of::<ProducerState>());
             partitions.push(PartitionResponse {
                 partition_index,
                 error_code: producers.as_ref().err().copied().unwrap_or_default(),

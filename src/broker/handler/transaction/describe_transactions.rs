@@ -8,6 +8,7 @@ use ottla_wire::messages::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
 
+use crate::handler::repeated::AnswerBudget;
 use crate::handler::transaction;
 use crate::request::authorize::{Operation, Resource, permits};
 use crate::request::context::Context;
@@ -18,14 +19,22 @@ pub(crate) async fn handle<'r>(
     request: DescribeTransactionsRequest<'r>,
 ) -> DescribeTransactionsResponse<'r> {
     let mut response = DescribeTransactionsResponse::default();
+    let mut budget = AnswerBudget::new();
     for transactional_id in request.transactional_ids {
-        let state = match query_transaction_state(cx, &transactional_id).await {
+        let found = match budget.admit(cx, transactional_id.clone()) {
+            Ok(()) => query_transaction_state(cx, &transactional_id).await,
+            Err(code) => Err(code),
+        };
+        let state = match found {
             Ok(found) => transaction_response(cx, &found),
             Err(error_code) => TransactionState {
                 error_code,
                 ..TransactionState::default()
             },
         };
+        for topic in &state.topics {
+            budget.spend(size_of_val(topic) + topic.topic.len() + size_of_val(&*topic.partitions));
+        }
         response.transaction_states.push(TransactionState {
             transactional_id,
             ..state
