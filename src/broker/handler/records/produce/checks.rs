@@ -10,11 +10,16 @@ use ottla_storage::validate::{Arrival, Check, Checked, Policy, ValidateError, ch
 
 use crate::threads::thread_pool::{FIRST_ATTEMPT_BUDGET, WorkerPools};
 
+/// The most invalid records that one response lists. Each further batch lists only its first one,
+/// because the text about a record is many times as large as a small record.
+const RECORD_ERRORS_MAX: usize = 10_000;
+
 /// The batches of a request in their original order, and the progress of their validation.
 #[derive(Debug)]
 pub(super) struct RequestValidation {
     batches: Vec<BatchValidation>,
     checked_count: usize,
+    record_errors_left: usize,
     /// Keeps the batches charged to the memory budget, even if the request is abandoned while a
     /// worker still holds them.
     _holding: Option<Holding>,
@@ -37,6 +42,7 @@ impl RequestValidation {
         Self {
             batches: Vec::new(),
             checked_count: 0,
+            record_errors_left: RECORD_ERRORS_MAX,
             _holding: holding,
         }
     }
@@ -89,7 +95,17 @@ impl RequestValidation {
                     }
                     Ok(checked)
                 }
-                Err(error) => Err(error),
+                Err(mut error) => {
+                    if let ValidateError::InvalidRecords { records }
+                    | ValidateError::InvalidTimestamps { records } = &mut error
+                    {
+                        records.truncate(self.record_errors_left.max(1));
+                        records.shrink_to_fit();
+                        self.record_errors_left =
+                            self.record_errors_left.saturating_sub(records.len());
+                    }
+                    Err(error)
+                }
             });
             self.checked_count += 1;
         }
