@@ -56,6 +56,19 @@ struct ScannedLog {
 /// Scans a log that was not closed cleanly, truncates it after its last valid batch, and syncs it.
 /// If a damaged segment has to be repaired first, the error contains that segment's base offset.
 pub(super) fn recover(context: &LogContext, state: &LogState) -> Result<RecoveredLog, OpenError> {
+    // This loop ends, because each further scan stops at an earlier batch.
+    loop {
+        if let Some(state) = scan_and_store(context, state)? {
+            return Ok(RecoveredLog {
+                state,
+                was_salvaged: false,
+            });
+        }
+    }
+}
+
+/// Returns the log's new state, or `None` if the log must be scanned again.
+fn scan_and_store(context: &LogContext, state: &LogState) -> Result<Option<LogState>, OpenError> {
     let listing = leftovers::clean_up_and_list_files(&context.home)?;
     let mut outcome = scan_log(context, state, &listing)?;
     let last = outcome.scanned.last();
@@ -76,11 +89,7 @@ pub(super) fn recover(context: &LogContext, state: &LogState) -> Result<Recovere
         outcome.discard_all_segments(&listing);
         outcome.log_end = state.log_start;
     }
-    Ok(RecoveredLog {
-        state: apply_scan_result_to_files(context, state, outcome, &listing)?,
-
-        was_salvaged: false,
-    })
+    apply_scan_result_to_files(context, state, outcome, &listing)
 }
 
 fn scan_log(
@@ -221,12 +230,11 @@ fn scan_segment(
         let mut unsynced_from = None;
         scanned.scan_batches(next, state, epochs, |position, batch| {
             unsynced_from.get_or_insert(position);
-            let rewriter = match &mut rewriter {
-                Some(rewriter) => rewriter,
-                None => {
-                    let skips = should_skip_rewrite(&context.home, base, &*file, position)?;
-                    rewriter.insert(Rewriter::new(Arc::clone(&file), position, skips)?)
-                }
+            let rewriter = if let Some(rewriter) = &mut rewriter {
+                rewriter
+            } else {
+                let skips = should_skip_rewrite(&context.home, base, &*file, position)?;
+                rewriter.insert(Rewriter::new(Arc::clone(&file), position, skips)?)
             };
             rewriter.add(batch)
         })?;
@@ -386,13 +394,13 @@ impl ScannedLog {
 }
 
 /// Durably applies the result of the scan to the log's files, and returns the state to record in
-/// the journal.
+/// the journal. Returns `None` if the kernel has dropped scanned batches that the disk lacks.
 fn apply_scan_result_to_files(
     context: &LogContext,
     state: &LogState,
     outcome: ScannedLog,
     listing: &LogFileListing,
-) -> Result<LogState, OpenError> {
+) -> Result<Option<LogState>, OpenError> {
     let home = &context.home;
     let skips_index_and_snapshot =
         context.is_crowded && outcome.is_small_and_unindexed(state, listing);
@@ -450,8 +458,14 @@ fn apply_scan_result_to_files(
             at + 1 == count,
         )?;
         if let Some(start) = scanned.unsynced_from {
-            scanned.file =
-                store_if_only_cached(home, scanned.base, scanned.file, start..scanned.size)?;
+            let stored =
+                store_if_only_cached(home, scanned.base, scanned.file, start..scanned.size);
+            scanned.file = match stored {
+                // These batches were never synced, so the log ends before them. A salvage could
+                // leave a hole instead.
+                Err(error) if error.damaged_segment_base_offset().is_some() => return Ok(None),
+                stored => stored?,
+            };
         }
         if context.is_disk_full {
             // An old index could point to bytes that were truncated.
@@ -490,6 +504,7 @@ fn apply_scan_result_to_files(
         &found,
         skips_index_and_snapshot || saves_space,
     )
+    .map(Some)
 }
 
 /// Truncates a segment's file to `size` bytes, syncs the file and returns it.

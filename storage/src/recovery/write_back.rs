@@ -131,7 +131,7 @@ pub(super) fn store_if_only_cached(
         }
         file.sync().map_err(Fault::Sync)?;
     }
-    // The scan has no other source for a dropped page. The error makes recovery salvage the log.
+    // The scan has no other source for a dropped page. The error makes it scan the log again.
     let check_copy = |copy: &dyn File| verify_batches(copy, base, bytes.clone(), |_| Ok(()));
     copy_unless_on_disk(fs, &home.dir, base, file, [bytes.clone()], check_copy)
 }

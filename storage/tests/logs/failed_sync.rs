@@ -91,6 +91,24 @@ fn fail_sync_then_drop_pages(disk: &SimDisk, seed: u64) {
     disk.drop_pages(10, seed);
 }
 
+/// Invariant S6. Regression: a page of deleted batches was dropped after the scan, and recovery took
+/// that for damage. The unsynced records behind them became a hole.
+#[test]
+fn a_page_that_is_dropped_after_the_scan_leaves_no_hole() {
+    for seed in 0..100 {
+        let disk = SimDisk::new();
+        let (_bench, mut log) = restart(&disk);
+        append_many(&mut log, 20);
+        assert!(log.advance_log_start(offset(4)));
+        let appended = contents(&log);
+        fail_sync_then_drop_pages(&disk, seed);
+
+        let (_bench, log) = restart(&disk);
+        assert_eq!(log.view().holes().next(), None, "seed {seed}");
+        assert!(appended.starts_with(&contents(&log)), "seed {seed}");
+    }
+}
+
 /// Regression: the salvage copied zeros in place of batches that it had just found intact, and the
 /// log went offline.
 #[test]
