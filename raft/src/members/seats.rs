@@ -50,6 +50,9 @@ pub struct Seating {
     pub dead: BTreeSet<NodeId>,
     /// The rack of each node that has one.
     pub racks: BTreeMap<NodeId, String>,
+    /// The nodes that have got far enough in a start to show that they can run, or `None` if that
+    /// is not known. No other observer is chosen as a voter, because it may be about to exit.
+    pub started: Option<BTreeSet<NodeId>>,
 }
 
 /// The leader's next action.
@@ -97,6 +100,7 @@ impl Seating {
                 is_chosen
                     || self.joined.contains(node)
                     || !self.may_vote(**node)
+                    || !self.has_started(**node)
                     || !self.promised.iter().all(is_fulfilled)
             };
             leaving
@@ -132,10 +136,15 @@ impl Seating {
         self.may_vote(node) && is_healthy(metrics, node) && is_caught_up(metrics, node)
     }
 
+    fn has_started(&self, node: NodeId) -> bool {
+        self.started.as_ref().is_none_or(|it| it.contains(&node))
+    }
+
     /// The observers that could vote now and have no promise. Those of `--peers` come first.
     pub(super) fn ready_observers(&self, metrics: &Metrics) -> Vec<NodeId> {
         let mut ready: Vec<_> = metrics.observers.keys().copied().collect();
         ready.retain(|node| self.is_ready_to_vote(metrics, *node) && !self.promised.contains(node));
+        ready.retain(|node| self.has_started(*node));
         ready.sort_by_key(|node| self.joined.contains(node));
         ready
     }

@@ -1,6 +1,7 @@
 //! Reads and changes the node records in the metadata. Also converts them into a `Seating`, from
 //! which the quorum chooses its voters.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ottla_controller::command::{AlterNodes, NodeError};
@@ -60,7 +61,11 @@ impl NodeRegistry {
             controllers_only: those(|it| !it.is_broker),
             pinned: those(|it| it.seat == Seat::Pinned),
         };
+        // A node declares its settings only once it has checked them against the cluster's.
+        let declared = image.declared_settings().map(|(id, _)| node_id(id));
+        let declared: BTreeSet<_> = declared.collect_tree();
         let seating = Seating {
+            started: (!declared.is_empty()).then_some(declared),
             brokers_only: those(|it| !it.is_controller),
             joined: those(|it| it.has_joined),
             promised: those(|it| it.seat.is_promised()),

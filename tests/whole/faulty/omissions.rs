@@ -1,5 +1,8 @@
 //! Nodes that restart without a line of their configuration (invariant N5).
 
+use std::thread::park_timeout;
+use std::time::Duration;
+
 use ottla::wire::error_code::ErrorCode;
 use ottla_storage::batch::{BatchBuilder, NewRecord};
 use ottla_storage::time::WallMillis;
@@ -8,7 +11,7 @@ use super::{FREQUENT_RETENTION, assert_exits};
 use crate::lab::problems::Health as _;
 use crate::lab::records::produce;
 use crate::lab::secured::AUTHORIZER;
-use crate::lab::{IDS, Lab, PATIENCE, until};
+use crate::lab::{IDS, Lab, PATIENCE, free_address, until};
 use crate::repair::create;
 
 const FOR_EVER: &str = "log.retention.ms=-1";
@@ -125,4 +128,27 @@ fn a_node_without_its_authorizer_exits_unless_that_is_turned_off() {
     lab.run("topic create t", "");
     lab.listen("PLAINTEXT", &[]);
     lab.run("topic create u", "");
+}
+
+/// The leader gave the new node a vote just before it exited, which left no majority.
+#[test]
+fn a_new_broker_without_the_authorizer_exits_and_costs_a_single_node_nothing() {
+    let seed = [free_address()];
+    let mut lab = Lab::three_at(&seed);
+    let secured = ["-c", AUTHORIZER, "-c", "super.users=User:ANONYMOUS"];
+    lab.add_flags(1, &secured);
+    lab.start_all();
+    let joining = lab
+        .command(2, "")
+        .arguments(["--join", &seed[0].to_string()]);
+    assert_exits(
+        joining.spawn().unwrap(),
+        "all other brokers have authorizer.class.name",
+    );
+    // The leader looks for new voters twice a second.
+    park_timeout(Duration::from_millis(1500));
+    lab.run("topic create t -r 1 --timeout 10s", "");
+
+    let _joined = joining.arguments(secured).start().unwrap();
+    lab.run("cluster health --wait --brokers 2", "");
 }
