@@ -529,7 +529,7 @@ impl Node {
         };
         let listeners = match quorum.admit_clients(&config, listeners, &counters) {
             Ok(listeners) => listeners,
-            Err(error) => return Err(abort_start(quorum, directories, error)),
+            Err(error) => return Err(abort_start(quorum, directories, None, error)),
         };
         http.iter().for_each(http::HttpListenerState::log_status);
         let (isr_proposals, proposed) = isr_change::queue();
@@ -585,7 +585,7 @@ impl Node {
             .and_then(|()| omissions::settle(&broker, has_new_disk))
             .and_then(|()| quorum.block_on_unless_stopped(checkups.declare()));
         if let Err(error) = settled {
-            return Err(abort_start(quorum, directories, error));
+            return Err(abort_start(quorum, directories, broker.epoch(), error));
         }
         let image = broker.metadata.image();
         security.metadata_loaded();
@@ -606,7 +606,7 @@ impl Node {
         };
         let fetchers = match fetchers.map_err(StartError::Thread) {
             Ok(fetchers) => fetchers,
-            Err(error) => return Err(abort_start(quorum, directories, error)),
+            Err(error) => return Err(abort_start(quorum, directories, broker.epoch(), error)),
         };
         let mirrors = ottla_mirror::Mirrors::new(
             &broker,
@@ -779,13 +779,23 @@ impl Node {
 }
 
 /// Cleans up after a startup that failed before any log was opened, and returns `error`. After a
-/// fatal error, nothing is cleaned up.
-fn abort_start(quorum: QuorumThread, directories: Directories, error: StartError) -> StartError {
+/// fatal error, nothing is cleaned up. `epoch` is that of this start's registration, if any.
+fn abort_start(
+    quorum: QuorumThread,
+    directories: Directories,
+    epoch: Option<BrokerEpoch>,
+    error: StartError,
+) -> StartError {
     if error.is_fatal() {
         std::mem::forget((quorum, directories));
         return error;
     }
     quorum.stop();
+    // With the earlier epoch in its markers, the node would next look like an older copy of itself.
+    if epoch.is_some() && directories.clean_shutdown_epoch().is_some() {
+        directories.shut_down(BrokerEpoch::to_wire(epoch));
+        return error;
+    }
     directories.abort_start(error)
 }
 

@@ -152,3 +152,17 @@ fn a_new_broker_without_the_authorizer_exits_and_costs_a_single_node_nothing() {
     let _joined = joining.arguments(secured).start().unwrap();
     lab.run("cluster health --wait --brokers 2", "");
 }
+
+/// The refused start had registered, so the next one was taken for an older copy of the disk.
+#[test]
+fn a_start_that_is_refused_for_the_authorizer_leaves_a_clean_stop_clean() {
+    let secured = [AUTHORIZER, "super.users=User:ANONYMOUS"];
+    let mut lab = Lab::with(&secured);
+    create_with_old_record(&lab, &[1]);
+    lab.stop(1);
+    lab.configure("PLAINTEXT", &[]);
+    lab.spawn(1);
+    assert_exits(lab.take(1), "authorizer.class.name=off");
+    lab.listen("PLAINTEXT", &secured);
+    assert!(!lab.node(1).says(&["older copy"], Duration::ZERO));
+}
