@@ -375,7 +375,7 @@ fn a_voter_is_wiped_while_another_is_cut_off() {
     assert!(lab.node(1).says(
         &[
             "the quorum has no leader",
-            "node 2 does not answer, node 3 runs with a new or emptied disk"
+            "node 2 does not answer; node 3 runs with another data directory"
         ],
         PATIENCE
     ));
@@ -424,7 +424,7 @@ fn two_of_three_disks_are_wiped_while_the_third_node_is_down() {
     lab.spawn(3);
     let words = [
         "the quorum has no leader",
-        "node 1 runs with a new or emptied disk, node 2 runs with a new or emptied disk",
+        "node 1 runs with another data directory, or an emptied one; node 2 runs with another",
     ];
     assert!(lab.are_held_up(&[3], &words));
     assert!(lab.are_held_up(&[1, 2], &["this node's disk is new to the quorum"]));
