@@ -143,9 +143,12 @@ fn a_plain_listener_is_told_apart() {
 #[test]
 fn a_mechanism_that_is_offered_is_found_but_no_password_is_sent_in_the_clear() {
     let mut lab = secured(&["sasl.enabled.mechanisms=SCRAM-SHA-256"]);
-    lab.listen("SASL_SSL", &["sasl.enabled.mechanisms=PLAIN"]);
+    lab.listen("SASL_SSL", &[AUTHORIZER, "sasl.enabled.mechanisms=PLAIN"]);
     lab.admin("topic list");
-    lab.listen("SASL_PLAINTEXT", &["sasl.enabled.mechanisms=PLAIN"]);
+    lab.listen(
+        "SASL_PLAINTEXT",
+        &[AUTHORIZER, "sasl.enabled.mechanisms=PLAIN"],
+    );
     let line = "topic list --user admin --password-file admin.txt";
     lab.try_run(line, "")
         .assert_failed(&["PLAIN", "--mechanism"]);

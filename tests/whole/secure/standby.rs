@@ -184,7 +184,7 @@ fn only_the_named_principal_gets_the_credentials_and_every_request_is_audited() 
     lab.admin("user allow-export mirror");
     super::listen(&mut lab, "SASL_PLAINTEXT", &SETTINGS);
     assert_eq!(export(lab.connect(1), "mirror"), REFUSED);
-    super::listen(&mut lab, "SASL_SSL", &[]);
+    super::listen(&mut lab, "SASL_SSL", &["authorizer.class.name=off"]);
     assert_eq!(over_tls(&lab, "mirror"), REFUSED);
     lab.try_admin("user allow-export leaver", "")
         .assert_failed(&["authorizer"]);
