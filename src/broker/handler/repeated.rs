@@ -9,7 +9,8 @@ use crate::request::context::Context;
 use crate::request::limits;
 
 /// The message that accompanies the error of [`AnswerBudget::admit`].
-pub(super) const ANSWER_TOO_LARGE: &str = "The answer is too large for this node's memory. Name each resource once, or send smaller requests.";
+pub(super) const ANSWER_TOO_LARGE: &str = "The answer is too large for this node's memory. \
+    Name each resource once, or send smaller requests.";
 
 /// Limits an answer in which one entry can be large, such as all producers of a partition.
 ///
