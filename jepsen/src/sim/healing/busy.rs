@@ -1,8 +1,9 @@
 //! A last part of a history, in which a partition moves while its producer is faster than the
 //! throttle.
 
-use ottla::metadata::PartitionImage;
+use ottla::metadata::{BrokerId, PartitionImage};
 
+use super::odd_nodes::Lack;
 use crate::sim::check::Violation;
 use crate::sim::node::{broker, position};
 use crate::sim::world::{Event, World};
@@ -24,7 +25,13 @@ impl World<'_> {
             return Ok(());
         };
         let living = (0..self.nodes.len()).filter(|node| !self.dead.contains(node));
-        let Some(new) = living.map(broker).find(|id| !before.has_replica(*id)) else {
+        // The controller refuses a move that would shorten the retention.
+        let keeps_all = |id: &BrokerId| !self.plan.shape.lacks(position(*id), Lack::Retention);
+        let mut keepers = before.replicas.iter().filter(|id| keeps_all(id));
+        let last_keeper = keepers.next_back();
+        let needs_keeper = last_keeper.is_some() && last_keeper == before.replicas.first();
+        let suits = |id: &BrokerId| !before.has_replica(*id) && (keeps_all(id) || !needs_keeper);
+        let Some(new) = living.map(broker).find(suits) else {
             return Ok(());
         };
         let staying = before.replicas.iter().skip(1).chain([&new]);
